@@ -36,7 +36,7 @@ async def join(hub, member, name):
 
 @contextlib.asynccontextmanager
 async def members(hub, *names):
-    """`plain` has neither controllers nor nodes."""
+    """The member clusters. `plain` has neither controllers nor nodes."""
     async with contextlib.AsyncExitStack() as stack:
         made = []
         for name in names:
@@ -68,7 +68,7 @@ async def outage(hub, member, name):
 
 
 @pytest.mark.needs('minutes')
-async def test_the_documented_split_moves_when_a_member_dies_and_returns_with_it(cluster):
+async def test_the_documented_replica_split_moves_when_a_member_dies_and_returns_with_it(cluster):
     assert not [crd for crd in await cluster.list('crd') if re.search('federation|multicluster', name_of(crd))]
     async with members(cluster, 'a', 'b', 'c') as (a, b, c):
         await cluster.apply(*DOCUMENTED[:2], deployment(6))
@@ -283,7 +283,7 @@ async def test_custom_resources_are_held_back_on_request_and_outlive_an_unserved
         await joining.leave(cluster.client, 'plain')
 
 
-async def test_a_namespace_arrives_with_its_labels_before_any_workload_and_they_follow(cluster):
+async def test_a_namespace_reaches_a_member_with_its_labels_before_its_workloads(cluster):
     async with members(cluster, 'a') as (a,):
         await cluster.apply(obj('Namespace', 'shop', metadata={'labels': {ENFORCE: 'baseline', 'team': 'red'}}))
         cluster.namespace = a.namespace = 'shop'
@@ -309,7 +309,7 @@ async def test_a_namespace_arrives_with_its_labels_before_any_workload_and_they_
         await a.eventually('deploy/web')
 
 
-async def test_the_policies_of_a_namespace_do_not_change_what_confines_it(cluster):
+async def test_a_namespaces_policies_cannot_change_the_objects_that_confine_it(cluster):
     rbac = 'rbac.authorization.k8s.io'
     viewers = obj(
         'RoleBinding', 'team', f'{rbac}/v1', roleRef={'apiGroup': rbac, 'kind': 'ClusterRole', 'name': 'view'}

@@ -47,7 +47,7 @@ def member(name, ready='True', **spec):
         ({'replicaScheduling': {'replicaDivisionPreference': 'Aggregated'}}, 5, {'a': 0, 'b': 5, 'c': 0}),
     ],
 )
-def test_shares(rules, replicas, shares):
+def test_replicas_are_divided_among_members_as_the_placement_says(rules, replicas, shares):
     assert placement.assign(rules, placement.candidates(rules, map(member, ROOM)), replicas, ROOM.get) == shares
 
 
@@ -70,7 +70,7 @@ def test_no_share_shrinks_when_replicas_are_added_or_a_member_is_lost():
         (member('a', taints=[{'key': 'k', 'effect': 'NoExecute'}]), [{'key': 'k'}], math.inf, math.inf),
     ],
 )
-def test_tolerations(record, tolerations, placed_s, new_s):
+def test_cluster_tolerations_set_how_long_an_unready_member_keeps_an_object(record, tolerations, placed_s, new_s):
     now, rules = datetime(2026, 1, 1, 0, 0, 5, tzinfo=UTC), {'clusterTolerations': tolerations}
     assert [placement.tolerated_s(rules, record, now, placed=p) for p in (True, False)] == [placed_s, new_s]
 
@@ -84,7 +84,7 @@ def test_room_is_counted_node_by_node_without_the_pods_of_the_template():
     assert capacity.room(deployment(1, spec), nodes, pods) == 3
 
 
-def test_priority_goes_before_precision_and_precision_before_the_name():
+def test_policy_priority_goes_before_precision_and_precision_before_the_name():
     kind = WEB | {'name': ''}
     ranked = [policy(kind, name='z', priority=1), policy(name='y'), policy(kind, name='a'), policy(kind, name='b')]
     for n, best in enumerate(ranked):
@@ -101,13 +101,13 @@ def test_priority_goes_before_precision_and_precision_before_the_name():
         ('app:1', 'Tag', 'replace', 'sha256:ab', 'app@sha256:ab'),
     ],
 )
-def test_image_overrides(image, component, operator, value, result):
+def test_an_image_overrider_changes_registry_repository_or_tag(image, component, operator, value, result):
     for predicate in ({}, {'predicate': {'path': '/spec/template/spec/containers/0/image'}}):
         rules = {'imageOverrider': [{'component': component, 'operator': operator, 'value': value, **predicate}]}
         assert pod_spec_of(override(deployment(1, pod_spec(image)), rules))['containers'][0]['image'] == result
 
 
-def test_other_overrides():
+def test_args_label_and_plaintext_overriders_are_applied():
     rules = {
         'argsOverrider': [
             {'containerName': 'c', 'operator': o, 'value': [*v]} for o, v in (('add', 'xy'), ('remove', 'x'))

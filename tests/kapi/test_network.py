@@ -40,7 +40,7 @@ def config(authority, tmp_path) -> ApiConfig:
 
 @pytest.fixture
 def on():
-    """This machine, but with the network of a simulated host."""
+    """A function that gives this machine's `Env` with the network of a simulated host."""
     world = World(1)
     return lambda host: replace(Env.real(), net=world.host(host).env.net)
 

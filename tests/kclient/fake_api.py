@@ -68,7 +68,7 @@ class FakeApi:
     attempts: list = field(default_factory=list)
     """(user agent, method, path) of every request that would write."""
     callers: set = field(default_factory=set)
-    """Addresses that requests came from, one a connection."""
+    """The addresses that requests came from, one per connection."""
     reads: Counter = field(default_factory=Counter)
     """User agent → requests that only read."""
     lists: int = 0
@@ -122,7 +122,7 @@ class FakeApi:
     # --- state --------------------------------------------------------------------------------------------------
 
     def put(self, plural: str, obj: dict) -> dict:
-        """Create or replace behind everybody's back, with events."""
+        """Create or replace an object without a request, and send the watch events."""
         meta = obj['metadata']
         key = (plural, meta.get('namespace', ''), meta['name'])
         old = self.objects.get(key)

@@ -38,7 +38,7 @@ def config(name: str) -> dict:
     return {'metadata': {'name': name, 'namespace': 'default'}, 'data': {'v': '1'}}
 
 
-async def test_an_object_goes_through_its_whole_life(client):
+async def test_an_object_can_be_created_read_changed_and_deleted(client):
     made = await client.create(CONFIGMAPS, config('a'))
     assert made['kind'] == 'ConfigMap'
     assert (await client.get(CONFIGMAPS, 'a', 'default'))['metadata']['uid'] == made['metadata']['uid']
@@ -62,7 +62,7 @@ async def test_items_of_a_list_carry_their_kind(api, client):
     assert page.resource_version == str(api.revision)
 
 
-async def test_a_watch_ends_cleanly_with_the_server_and_tells_errors_as_events(api, client):
+async def test_a_watch_ends_cleanly_with_the_server_and_reports_errors_as_events(api, client):
     api.compact()
     events = [e async for e in client.watch(CONFIGMAPS, resource_version='0')]
     assert [(e.type, e.object['code']) for e in events] == [('ERROR', 410)]
@@ -99,7 +99,7 @@ async def test_retry_after_is_honoured_for_writes_too(api, client):
     assert (await client.create(CONFIGMAPS, config('a')))['metadata']['name'] == 'a'
 
 
-async def test_a_guarded_write_is_given_up_when_what_guards_it_ends(api, client):
+async def test_a_guarded_write_is_given_up_when_its_guard_expires(api, client):
     api.fail_next.append((429, {'Retry-After': '1'}))
     with pytest.raises(Timeout):
         await client.guarded(lambda: 0.1).create(CONFIGMAPS, config('a'))
@@ -107,7 +107,7 @@ async def test_a_guarded_write_is_given_up_when_what_guards_it_ends(api, client)
         await client.guarded(lambda: 0.1).get(CONFIGMAPS, 'a', 'default')
 
 
-async def test_a_crowd_of_requests_shares_a_few_connections(api, client):
+async def test_many_concurrent_requests_share_a_few_connections(api, client):
     await asyncio.gather(*(client.create(CONFIGMAPS, config(f'c{n}')) for n in range(100)))
     assert len(api.all('configmaps')) == 100
     assert len(api.callers) <= REQUESTS_AT_ONCE
@@ -223,7 +223,7 @@ def test_each_status_becomes_its_own_error(code, reason, cls):
     assert (error.code, error.message) == (code, 'why')
 
 
-async def test_every_request_is_told_to_the_observer_retries_and_failures_included(api, env):
+async def test_the_observer_sees_every_request_including_retries_and_failures(api, env):
     heard = []
     config_ = ClientConfig((api.url,))
     api.fail_next.append((503, {'Retry-After': '0'}))

@@ -1,4 +1,4 @@
-"""The way to a server: programs that give credentials, proxies, and the configuration inside of pods."""
+"""Connecting to a server: exec plugins, proxies, and the configuration inside of pods."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def answer(**status: str) -> str:
     return f"echo '{json.dumps({'kind': 'ExecCredential', 'apiVersion': V1, 'status': status})}'"
 
 
-def test_a_program_gives_a_token_and_is_asked_again_when_it_ends(tmp_path):
+def test_an_exec_plugin_gives_a_token_and_runs_again_when_it_expires(tmp_path):
     clock = Clock()
     env = replace(Env.real(), clock=clock)
     count = 'echo x >> runs; n=$(wc -l < runs); ' + answer(token='t$n', expirationTimestamp='2030-01-01T01:00:00Z')
@@ -61,7 +61,7 @@ def test_a_program_gives_a_token_and_is_asked_again_when_it_ends(tmp_path):
     assert found.current(env).token == 't2'
 
 
-def test_a_program_hears_of_the_cluster_and_its_own_variables(tmp_path):
+def test_an_exec_plugin_gets_the_cluster_info_its_arguments_and_its_variables(tmp_path):
     program = f'echo "$KUBERNETES_EXEC_INFO" > {tmp_path}/heard; {answer(token="x")}'
     script = program.replace('"x"', '"\'$MINE$1\'"')
     path = plugged(tmp_path, script, provideClusterInfo=True, args=['b'], env=[{'name': 'MINE', 'value': 'a'}])
@@ -74,12 +74,12 @@ def test_a_program_hears_of_the_cluster_and_its_own_variables(tmp_path):
     ('program', 'text'),
     [('exit 3', 'exit code 3'), ('echo hi', 'ExecCredential'), (answer(), 'neither a token nor a certificate')],
 )
-def test_a_program_that_gives_nothing_is_named(tmp_path, program, text):
+def test_an_exec_plugin_that_returns_no_credentials_is_named_in_the_error(tmp_path, program, text):
     with pytest.raises(ConfigError, match=f'plugin.*{text}'):
         load(plugged(tmp_path, program), Env.real())
 
 
-def test_a_program_that_is_not_installed_comes_with_the_advice_of_the_file(tmp_path):
+def test_a_missing_exec_plugin_is_reported_with_its_install_hint(tmp_path):
     path = plugged(tmp_path, 'true', command='no-such-program-here', installHint='get it there')
     with pytest.raises(ConfigError, match=r'(?s)no-such-program-here.*get it there'):
         load(path, Env.real())
@@ -98,7 +98,7 @@ def test_a_program_that_is_not_installed_comes_with_the_advice_of_the_file(tmp_p
         ('http://a', '', ''),
     ],
 )
-def test_the_environments_proxy_is_taken_but_for_spared_hosts(monkeypatch, server, spared, proxy):
+def test_the_environments_proxy_is_used_except_for_no_proxy_hosts(monkeypatch, server, spared, proxy):
     for name in ('HTTPS_PROXY', 'HTTP_PROXY', 'http_proxy', 'NO_PROXY'):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv('https_proxy', 'p:1')
@@ -106,7 +106,7 @@ def test_the_environments_proxy_is_taken_but_for_spared_hosts(monkeypatch, serve
     assert proxy_for(server) == proxy
 
 
-def test_the_kubeconfigs_proxy_goes_first_and_must_be_one_that_is_understood(monkeypatch):
+def test_the_kubeconfigs_proxy_takes_precedence_and_must_have_a_supported_scheme(monkeypatch):
     monkeypatch.setenv('HTTPS_PROXY', 'http://p:1')
     assert proxy_for('https://127.0.0.1', 'http://mine:2/') == 'http://mine:2'
     with pytest.raises(ConfigError, match='socks5'):

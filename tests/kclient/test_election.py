@@ -122,7 +122,7 @@ def test_timing_without_a_margin_is_refused():
         Timing(15, 2, 2)
 
 
-def test_a_claim_counts_transitions_and_keeps_foreign_fields():
+def test_a_lease_claim_counts_transitions_and_keeps_unknown_fields():
     lease = {'metadata': {'resourceVersion': '1'}, 'spec': {'holderIdentity': 'x', 'leaseTransitions': 3, 'foo': 1}}
     spec = claim(lease, 'me', Timing(), NOW)['spec']
     assert spec == {

@@ -26,7 +26,7 @@ def fact(message: str, name: str = 'p') -> Fact:
     return Fact({'kind': 'Pod', 'name': name, 'namespace': 'default'}, 'Normal', 'Why', message, NOW)
 
 
-def test_the_same_event_again_is_a_count():
+def test_a_repeated_event_raises_its_count():
     correlator = Correlator('me', '')
     first = correlator.take(fact('x'), 0, 'aa')
     second = correlator.take(fact('x'), 1, 'bb')
@@ -44,7 +44,7 @@ def test_many_different_messages_of_one_reason_are_combined():
     assert messages[9] == '(combined from similar events): m9'
 
 
-def test_an_object_that_talks_too_much_is_silenced_alone():
+def test_an_object_with_too_many_events_is_throttled_without_affecting_others():
     correlator = Correlator('me', '')
     sent = [correlator.take(fact('x'), 0, 'a') for _ in range(BURST + 5)]
     assert sent.count(None) == 5
@@ -77,7 +77,7 @@ async def test_recorded_events_reach_the_api_and_are_counted_there(api, client, 
     await asyncio.gather(task, return_exceptions=True)
 
 
-def test_after_a_burst_events_go_at_their_pace_and_a_quiet_time_gives_another_burst():
+def test_after_a_burst_events_are_paced_and_a_quiet_time_allows_another_burst():
     pace = Pace(per_s=10, burst=3)
     assert [round(pace.take(0.0), 6) for _ in range(5)] == [0, 0, 0, 0.1, 0.2]
     assert [round(pace.take(60.0), 6) for _ in range(4)] == [0, 0, 0, 0.1]
@@ -104,7 +104,7 @@ async def no_wait(waits, seconds):
     waits.append(seconds)
 
 
-async def test_a_full_queue_drops_and_counts(client, env):
+async def test_a_full_queue_drops_events_and_counts_them(client, env):
     recorder = EventRecorder(client, env, 'me')
     for _ in range(QUEUE_MAX + 3):
         recorder.event(POD, 'Normal', 'Why', 'x')

@@ -25,7 +25,7 @@ async def informer(client):
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_it_lists_in_pages_then_follows_changes(api, informer):
+async def test_an_informer_lists_in_pages_then_follows_changes(api, informer):
     api.page_limit = 2
     for name in 'abcde':
         api.put('configmaps', config(name))
@@ -52,7 +52,7 @@ async def test_a_server_that_streams_needs_no_list_at_all(api, informer):
     assert (api.lists, api.watches) == (0, 1)
 
 
-async def test_a_streamed_list_that_breaks_off_leaves_nothing_half_known(api, informer):
+async def test_a_streamed_list_that_breaks_off_leaves_no_partial_state(api, informer):
     api.streams, api.initial_limit = True, 2
     for name in 'abc':
         api.put('configmaps', config(name))
@@ -61,7 +61,7 @@ async def test_a_streamed_list_that_breaks_off_leaves_nothing_half_known(api, in
     assert api.lists == 1
 
 
-async def test_a_server_that_never_says_where_the_stream_ends_is_asked_for_pages(api, client, monkeypatch):
+async def test_a_stream_without_an_end_bookmark_falls_back_to_a_paged_list(api, client, monkeypatch):
     monkeypatch.setattr('kclient.informer.INITIAL_EVENTS_S', 0.1)
     monkeypatch.setattr(api, '_put_initial', lambda *_: None)
     api.streams = True
@@ -83,7 +83,7 @@ async def test_a_dropped_watch_resumes_without_a_new_list(api, informer):
     assert api.lists == 1
 
 
-async def test_a_forgotten_revision_leads_to_a_new_list_that_tells_deletions(api, informer):
+async def test_a_compacted_revision_leads_to_a_new_list_that_reports_deletions(api, informer):
     api.put('configmaps', config('a'))
     api.put('configmaps', config('b'))
     await informer.synced()
@@ -102,7 +102,7 @@ async def test_a_forgotten_revision_leads_to_a_new_list_that_tells_deletions(api
     assert sorted(changes, key=str) == [('a', None), (None, 'c')]
 
 
-async def test_a_namesake_is_told_as_a_deletion_and_a_creation(client):
+async def test_a_replaced_object_of_the_same_name_is_reported_as_a_deletion_and_a_creation(client):
     informer, changes = Informer(client, CONFIGMAPS), []
     informer.on_change(
         lambda old, new: changes.append((old and old['metadata']['uid'], new and new['metadata']['uid']))
@@ -142,13 +142,13 @@ def test_an_index_follows_its_objects():
         store.by_index('nope', 'x')
 
 
-async def test_the_same_question_gets_the_same_informer(client):
+async def test_the_same_resource_and_selectors_give_the_same_informer(client):
     informers = InformerSet(client)
     assert informers.get(PODS) is informers.get(PODS)
     assert informers.get(PODS) is not informers.get(PODS, namespace='default')
 
 
-def test_what_versions_and_siblings_have_in_common_is_kept_once(client):
+def test_equal_parts_of_versions_and_of_similar_objects_are_shared_in_memory(client):
     informer, seen = Informer(client, CONFIGMAPS, transform=strip_managed_fields), []
     informer.on_change(lambda old, new: seen.append((old, new)))
     for name, revision in (('a', '1'), ('b', '2'), ('a', '3')):

@@ -49,12 +49,12 @@ def test_everything_of_a_context_is_read(written, env):
     assert (found.namespace, found.cluster) == ('x', 'one')
 
 
-def test_a_cluster_that_shares_its_authority_with_another_is_another_one(written, env):
+def test_two_clusters_with_the_same_ca_are_not_merged(written, env):
     assert load(written(config()), env).servers == ('https://127.0.0.1:6443',)
     assert load(written(config()), env, 'c2').servers == ('https://127.0.0.1:6444',)
 
 
-def test_the_servers_that_the_writer_of_the_file_names_are_one_cluster(written, env):
+def test_servers_listed_in_the_clusters_extension_form_one_cluster(written, env):
     doc = config()
     doc['clusters'][1]['cluster']['extensions'] = extensions(['https://127.0.0.1:6443', 'https://127.0.0.1:6444'])
     assert load(written(doc), env, 'c2').servers == ('https://127.0.0.1:6444', 'https://127.0.0.1:6443')
@@ -69,7 +69,7 @@ def test_kubeconfigs_of_the_first_release_keep_their_failover(written, env, fami
     assert load(written(doc), env).servers == ('https://127.0.0.1:6443', 'https://127.0.0.1:6444')
 
 
-def test_of_several_files_the_first_that_has_an_entry_decides(tmp_path, env):
+def test_the_first_of_several_files_that_has_an_entry_wins(tmp_path, env):
     paths = [tmp_path / 'absent', tmp_path / 'a' / 'config', tmp_path / 'b' / 'config']
     for path, key, server in zip(paths[1:], (b'A', b'B'), ('https://a', 'https://b'), strict=True):
         path.parent.mkdir()
@@ -84,7 +84,7 @@ def test_of_several_files_the_first_that_has_an_entry_decides(tmp_path, env):
     assert load(paths[::-1], env).servers == ('https://b',)
 
 
-def test_a_user_may_act_as_another_and_a_token_file_goes_before_a_token(written, env, tmp_path):
+def test_impersonation_is_read_and_a_token_file_takes_precedence_over_a_token(written, env, tmp_path):
     (tmp_path / 'token').write_text('fresh\n')
     acting = {'as': 'ann', 'as-groups': ['a', 'b'], 'token': 'old', 'tokenFile': 'token'}
     found = load(written(config(users=[{'name': 'me', 'user': acting}])), env)
@@ -113,7 +113,7 @@ def test_a_mistake_names_the_file_and_the_field(written, env, doc, text):
     assert str(path) in str(e.value)
 
 
-def test_a_missing_file_is_one_line(tmp_path, env):
+def test_a_missing_kubeconfig_gives_a_one_line_error(tmp_path, env):
     with pytest.raises(ConfigError, match='no such kubeconfig'):
         load(tmp_path / 'absent', env)
 

@@ -108,7 +108,7 @@ async def test_failures_of_a_key_double_its_pause_until_it_is_forgotten(env):
     queue.close()
 
 
-async def test_a_cancelled_getter_passes_its_wake_up_on(env):
+async def test_a_cancelled_getter_passes_its_wake_up_to_another(env):
     queue: WorkQueue[str] = WorkQueue(env)
     first, second = asyncio.ensure_future(queue.get()), asyncio.ensure_future(queue.get())
     await asyncio.sleep(0)
@@ -125,7 +125,7 @@ async def test_a_delayed_key_arrives_when_due(env):
     assert await queue.get() == 'late'
 
 
-async def test_conflicts_do_not_use_up_what_failures_of_all_keys_share(env):
+async def test_retries_after_conflicts_do_not_use_the_shared_rate_limit(env):
     queue: WorkQueue[int] = WorkQueue(env, base_s=0.001)
     for key in range(2000):
         queue.add_rate_limited(key, shared=False)

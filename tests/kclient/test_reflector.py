@@ -13,7 +13,7 @@ def obj(name: str, rv: int) -> dict:
     return {'metadata': {'name': name, 'resourceVersion': str(rv)}}
 
 
-def test_it_lists_page_by_page_then_watches_from_the_lists_revision():
+def test_the_reflector_lists_page_by_page_then_watches_from_the_lists_revision():
     machine = Reflector(streams=False)
     assert machine.next_call() == List(500)
     assert machine.feed(ObjectList([obj('a', 1)], '7', 'token')) == [Begin(), Put(obj('a', 1))]
@@ -87,7 +87,7 @@ def test_an_expired_watch_or_page_starts_a_new_list():
     assert machine.feed(ObjectList([], '10')) == [Begin(), Commit('10')]
 
 
-def test_another_error_in_a_watch_keeps_the_place():
+def test_other_watch_errors_keep_the_resource_version():
     machine = Reflector()
     machine.feed(ObjectList([], '7'))
     machine.feed(WatchEvent('ERROR', {'code': 500}))

@@ -1,4 +1,4 @@
-"""Objects that others change too are changed in the end, or the caller hears why not."""
+"""Read-modify-write retries conflicts, and reports why it gives up."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def config(name: str) -> dict:
     return {'metadata': {'name': name, 'namespace': 'default'}, 'data': {'v': '1'}}
 
 
-async def test_a_change_that_meets_a_newer_object_is_made_again_from_that_one(client):
+async def test_a_change_that_conflicts_is_recomputed_from_the_newer_object(client):
     old = await client.create(CONFIGMAPS, config('a'))
     await client.patch(CONFIGMAPS, 'a', {'data': {'v': '2'}}, 'default')
     seen = []
@@ -34,7 +34,7 @@ async def test_nothing_is_written_when_the_newer_object_needs_nothing(api, clien
     assert left['metadata']['resourceVersion'] == new['metadata']['resourceVersion']
 
 
-async def test_a_namesake_is_not_changed_in_the_place_of_what_is_gone(client):
+async def test_a_new_object_of_the_same_name_is_not_changed_in_place_of_the_deleted_one(client):
     old = await client.create(CONFIGMAPS, config('a'))
     await client.delete(CONFIGMAPS, 'a', 'default')
     await client.create(CONFIGMAPS, config('a'))
@@ -43,7 +43,7 @@ async def test_a_namesake_is_not_changed_in_the_place_of_what_is_gone(client):
     assert (await client.get(CONFIGMAPS, 'a', 'default'))['data'] == {'v': '1'}
 
 
-async def test_an_object_that_never_stands_still_is_given_up_after_five_attempts(env):
+async def test_an_object_that_keeps_changing_is_given_up_after_five_attempts(env):
     tries = []
 
     async def attempt():

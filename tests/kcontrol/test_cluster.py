@@ -41,7 +41,7 @@ async def node(admin, name: str, ready: str = 'True') -> None:
     await admin.patch(NODES, name, {'status': {'conditions': [condition]}}, subresource='status')
 
 
-async def test_a_namespace_gets_its_account_and_authority_again_and_again(admin, controllers, until, exists):
+async def test_a_namespace_gets_its_default_account_and_root_ca_back_after_changes(admin, controllers, until, exists):
     await controllers('serviceaccount', 'rootca')
     await admin.create(NAMESPACES, namespace('team'))
     await until(lambda: exists(admin, SERVICEACCOUNTS, 'default', 'team'))
@@ -56,7 +56,9 @@ async def test_a_namespace_gets_its_account_and_authority_again_and_again(admin,
     await until(repaired)
 
 
-async def test_a_namespace_is_emptied_before_it_goes_and_says_what_is_left(admin, agent, controllers, until, exists):
+async def test_a_namespace_is_emptied_before_its_removal_and_reports_what_is_left(
+    admin, agent, controllers, until, exists
+):
     await controllers('namespace', 'serviceaccount', 'rootca')
     await admin.create(NAMESPACES, namespace('team'))
     await admin.create(PODS, pod('p', 'team'))
@@ -102,7 +104,7 @@ async def test_each_node_gets_a_network_of_its_own(admin, controllers, until):
     assert n['spec']['podCIDRs'] == [n['spec']['podCIDR']]
 
 
-async def test_a_silent_node_becomes_unknown_and_its_pods_move_on(admin, controllers, until, background):
+async def test_a_silent_node_becomes_unknown_and_its_pods_are_evicted(admin, controllers, until, background):
     short = {'node_monitor_period_s': 0.05, 'node_monitor_grace_period_s': 0.5, 'node_startup_grace_period_s': 5.0}
     await node(admin, 'dead')
     await node(admin, 'live')
@@ -162,8 +164,8 @@ def hand_written(name: str) -> dict:
             'subsets': subsets}  # fmt: skip
 
 
-async def test_endpoints_without_a_service_stay_and_go_with_one(admin, controllers, until):
-    """As programs write them that lead by Endpoints, and manifests that name a database before its Service."""
+async def test_endpoints_without_a_service_stay_and_those_of_a_deleted_service_go(admin, controllers, until):
+    """Programs that elect a leader by Endpoints write such objects, and so do manifests that precede their Service."""
     await admin.create(ENDPOINTS, hand_written('before'))
     runner = await controllers('endpoints')
     await admin.create(ENDPOINTS, hand_written('early'))

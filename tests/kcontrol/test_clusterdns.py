@@ -19,7 +19,7 @@ def node(name: str, address: str = '', ready: str = 'True') -> dict:
     return {'metadata': {'name': name, 'annotations': annotations}, 'status': {'conditions': conditions}}
 
 
-def test_nodes_that_answer_are_endpoints_and_those_that_are_not_ready_are_not_ready_ones():
+def test_nodes_with_a_name_server_are_endpoints_and_unready_nodes_are_not_ready_addresses():
     nodes = [node('b', '127.128.0.2:10053'), node('c', '127.128.0.3:10053', 'Unknown'), node('x'),
              node('y', 'nonsense'), node('a', '127.128.0.1:10053'), node('d', '127.128.0.4:5300')]  # fmt: skip
 
@@ -37,12 +37,14 @@ def test_nodes_that_answer_are_endpoints_and_those_that_are_not_ready_are_not_re
 
 
 @pytest.mark.parametrize('bad', ['x', '1.2.3', '::1'])
-def test_an_address_that_is_none_is_refused(bad):
+def test_a_cluster_dns_setting_that_is_not_an_ipv4_address_is_refused(bad):
     with pytest.raises(ValueError, match='must be an IPv4 address'):
         ControlConfig(kubeconfig='x', identity='i', cluster_dns=bad)
 
 
-async def test_the_service_is_made_once_a_node_answers_and_comes_back_when_deleted(admin, controllers, until, exists):
+async def test_the_dns_service_is_created_once_a_node_has_a_name_server_and_returns_when_deleted(
+    admin, controllers, until, exists
+):
     await controllers('clusterdns', 'endpointslicemirroring', cluster_dns=ADDRESS)
     await admin.create(NODES, {'metadata': {'name': 'n1', 'annotations': {ADDRESS_ANNOTATION: '127.128.0.1:10053'}}})
     await admin.patch(NODES, 'n1', {'status': node('n1')['status']}, subresource='status')

@@ -11,7 +11,7 @@ from kcore.meta.objects import namespace_of
 FILE = Path(__file__).parents[2] / 'examples' / 'controller' / 'replicated_config.py'
 
 
-async def test_the_example_copies_updates_and_removes(admin, background, until):
+async def test_the_example_replicator_copies_updates_and_removes_a_config_map(admin, background, until):
     spec = importlib.util.spec_from_file_location('replicated_config', FILE)
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)

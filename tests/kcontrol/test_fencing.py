@@ -51,7 +51,7 @@ async def manager(fake, tmp_path):
 
 @pytest.mark.e2e
 @pytest.mark.needs('minutes')
-async def test_a_leader_that_slept_past_its_lease_wakes_up_powerless(fake, manager, until):
+async def test_a_leader_that_was_paused_past_its_lease_cannot_write(fake, manager, until):
     def holder() -> str:
         lease = fake.one('leases', 'kube-controller-manager', 'kube-system')
         return lease['spec']['holderIdentity'] if lease else ''
@@ -93,7 +93,7 @@ MANAGERS = {'10.0.0.1': 'one', '10.0.0.2': 'two', '10.0.0.3': 'three'}
 
 
 @pytest.mark.parametrize('seed', range(4))
-def test_whoever_writes_holds_the_lease_whatever_is_paused(tmp_path, seed):
+def test_only_the_lease_holder_writes_whichever_manager_is_paused(tmp_path, seed):
     """Three managers on hosts that stop for longer and shorter than a lease while a Deployment is kept busy."""
 
     async def scenario(plane: Plane) -> None:

@@ -1,4 +1,4 @@
-"""What controllers count: under upstream's names, and what happened."""
+"""The controllers' metrics have upstream's names, and count what happened."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ NAMES = {
 }  # fmt: skip
 
 
-def test_dashboards_find_their_figures():
+def test_the_metrics_that_dashboards_query_are_exported():
     text = render(Metrics().registry).decode()
     told = {line.split()[2] for line in text.splitlines() if line.startswith('# TYPE ')}
     assert NAMES - told == set()
@@ -61,7 +61,7 @@ TOLD = (
 )
 
 
-def test_figures_tell_what_happened():
+def test_the_metrics_count_what_the_controllers_did():
     async def scenario(plane: Plane) -> None:
         nodes = await Nodes(plane).start('a')
         nodes.finish = lambda pod: 'Succeeded' if get_path(pod, 'spec.restartPolicy') == 'Never' else None

@@ -36,7 +36,7 @@ class Children(list):
         return [not child.ended.is_set() for child in self]
 
 
-async def test_proxies_start_with_the_first_ingress_restart_and_end_after_the_last(admin, until, monkeypatch):
+async def test_proxies_start_with_the_first_ingress_are_restarted_and_end_after_the_last(admin, until, monkeypatch):
     monkeypatch.setattr('kcontrol.ingress.LINGER_S', 1.0)  # they end before they are missed for their silence
     config = ControlConfig(kubeconfig=Path(), identity='m', ingress_kubeconfig=Path(), ingress_processes=2)
     children, spec = Children(), {'rules': [{'host': 'x.test'}]}

@@ -44,7 +44,7 @@ def test_a_pass_over_a_job_does_not_list_all_its_indexes(more):
     assert plan().create == (0, 1)
 
 
-def test_a_parallel_stateful_set_gets_its_pods_in_portions():
+def test_a_parallel_stateful_set_creates_its_pods_in_batches():
     owner = {'metadata': META, 'spec': {'replicas': HUGE, 'podManagementPolicy': 'Parallel'}}
     assert len(sets.plan(sets.view_of(owner, 'a', 'a', [], NOW)).create) == 500
 

@@ -57,14 +57,14 @@ CASES = {
 
 
 @pytest.mark.parametrize('case', CASES)
-def test_assignment(case):
+def test_services_get_the_expected_load_balancer_addresses(case):
     services, settings, expected = CASES[case]
     found = sorted(assign(services, Settings(LOOPBACK, **{'pool': LOOPBACK} | settings)).items())
     assert [','.join(text for e in a.entries for text in printed(e)) or a.message for _, a in found] == expected
 
 
 @pytest.mark.parametrize('text', ['x', '::1', '0.0.0.0', '127.1.0.9-127.1.0.1', '127.1.0.9/24', '1-2-3', '224.0.0.1'])
-def test_a_wrong_pool_is_named(text):
+def test_an_invalid_address_pool_is_named_in_the_error(text):
     with pytest.raises(ValueError, match=f'^"{text}"'):
         Pool(f'127.1.0.1, {text}')
 

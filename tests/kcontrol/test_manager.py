@@ -125,7 +125,7 @@ async def test_a_reconcile_that_never_ends_is_unhealthy(env, settings):
     assert runner.stuck() == {'replicaset': False}
 
 
-def test_who_needs_a_kind_that_is_not_served_is_left_out():
+def test_a_controller_whose_kind_is_not_served_is_left_out():
     served = Discovery((Served(NODES, frozenset()), Served(PODS, frozenset())), {})
     names = {declared.name for declared in served_only(CONTROLLERS, served)}
     assert {'podgc', 'gc'} <= names
@@ -147,7 +147,7 @@ def test_controllers_are_chosen_by_name(settings):
         (['--identity', 'a', '--lease-duration-s', '5'], 'lease_duration_s must be greater'),
     ],
 )
-def test_bad_flags_are_one_line(flags, text, capsys, tmp_path):
+def test_bad_flags_give_a_one_line_error(flags, text, capsys, tmp_path):
     with pytest.raises(SystemExit):
         ControlConfig.load(['--kubeconfig', str(tmp_path / 'x'), *flags], prog='kcontrol')
     error = capsys.readouterr().err
@@ -155,13 +155,13 @@ def test_bad_flags_are_one_line(flags, text, capsys, tmp_path):
     assert 'Traceback' not in error
 
 
-async def test_a_missing_kubeconfig_is_said(env, tmp_path):
+async def test_a_missing_kubeconfig_is_reported(env, tmp_path):
     config = ControlConfig(kubeconfig=tmp_path / 'absent', identity='a')
     with pytest.raises(ConfigError, match='absent'):
         await run(config, env, lambda: None)
 
 
-def test_the_list_of_controllers_has_no_doubles():
+def test_the_list_of_controllers_has_no_duplicates():
     names = [declared.name for declared in CONTROLLERS]
     assert len(names) == len(set(names))
 

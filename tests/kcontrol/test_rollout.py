@@ -81,7 +81,7 @@ async def test_a_deployment_rolls_to_a_new_template_and_back(admin, agent, contr
     await until(conditions)
 
 
-async def test_scaling_and_self_healing(admin, agent, controllers, until, done):
+async def test_a_deployment_scales_up_and_down_and_replaces_a_lost_pod(admin, agent, controllers, until, done):
     await controllers(*NAMES)
     await admin.create(DEPLOYMENTS, deployment(2))
     await until(lambda: done('one', 2))
@@ -153,7 +153,7 @@ async def test_deleting_a_deployment_takes_everything_with_it(admin, agent, cont
     await until(nothing_left)
 
 
-async def test_a_foreground_deletion_ends_from_the_leaves(admin, agent, controllers, until, done):
+async def test_a_foreground_deletion_removes_pods_before_their_owners(admin, agent, controllers, until, done):
     await controllers(*NAMES)
     await admin.create(DEPLOYMENTS, deployment(2))
     await until(lambda: done('one', 2))
@@ -216,7 +216,7 @@ async def test_a_matching_orphan_is_adopted_and_a_relabelled_pod_released(admin,
     await until(released)
 
 
-async def test_an_owner_that_never_existed_takes_its_dependent_along(admin, controllers, until, exists):
+async def test_a_dependent_of_an_owner_that_never_existed_is_collected(admin, controllers, until, exists):
     await controllers('gc')
     ref = {'apiVersion': 'apps/v1', 'kind': 'ReplicaSet', 'name': 'ghost', 'uid': 'no-such-uid'}
     pod = {
@@ -231,7 +231,7 @@ async def test_an_owner_that_never_existed_takes_its_dependent_along(admin, cont
     await until(collected)
 
 
-async def test_writes_settle_to_zero(admin, controllers, until, done, plane):
+async def test_controllers_stop_writing_once_a_deployment_has_converged(admin, controllers, until, done, plane):
     await Nodes(plane).start('node-1')
     runner = await controllers()
     await admin.create(DEPLOYMENTS, deployment(3))

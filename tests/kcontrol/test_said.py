@@ -1,4 +1,4 @@
-"""Who says what: the events of controllers have upstream's components, reasons and words."""
+"""The events of controllers have upstream's components, reasons and messages."""
 
 from __future__ import annotations
 

@@ -84,7 +84,7 @@ def outcomes():
 
 
 @pytest.mark.parametrize('name', ANSWERS)
-def test_a_scenario_leaves_what_it_leaves_on_the_real_control_plane(outcomes, name):
+def test_a_scenario_leaves_the_same_objects_as_on_the_real_control_plane(outcomes, name):
     assert outcomes[name].failures == []
     for title, path, value in ANSWERS[name]:
         assert value in [get_path(obj, path) for (look,) in outcomes[name].looks for obj in look.get(title, ())], title
@@ -145,7 +145,7 @@ async def test_a_claim_that_is_bound_without_the_scheduler_gets_a_warning():
         assert warned == ['placed']
 
 
-def test_a_replica_set_creates_no_pod_in_the_place_of_one_whose_adoption_met_a_conflict():
+def test_a_replica_set_creates_no_replacement_for_a_pod_whose_adoption_conflicted():
     refusal = {'verb': 'patch', 'resource': 'pods', 'user_agent': 'kubeling-controller-manager', 'status': 409}
     (outcome,) = play(['replica_set_deletes_the_least_useful_pods'], [{**refusal, 'count': 1}]).values()
     assert [title for title in outcome.looks[-1][0] if title.startswith('Pod')] == ['Pod dear', 'Pod plain']
@@ -156,7 +156,7 @@ def test_a_pod_that_has_preempted_is_not_tried_again_before_its_victim_is_gone()
     assert len(outcome.looks[-1][0]['Event FailedScheduling of Pod urgent']) == 1
 
 
-def test_records_differ_in_content_and_number_but_not_in_generated_names():
+def test_scenario_records_are_compared_by_content_and_number_but_not_by_generated_names():
     def pods(*images):
         names = (f'web-{suffix}' for suffix in ('bcdfg', 'x2z4w', 'qqqqq'))
         return record([{'kind': 'Pod', 'metadata': {'name': next(names)}, 'image': image} for image in images], {})

@@ -63,7 +63,7 @@ def test_both_directions_agree_with_a_walk_after_every_change(changes):
         assert found == walked
 
 
-def test_other_applications_of_a_namespace_are_not_looked_at(monkeypatch):
+def test_other_applications_of_a_namespace_are_not_examined(monkeypatch):
     c, looked, matches = context(), [], LabelSelector.matches
     for n in range(100):
         labels = {'app': f'app-{n}', 'tier': 'web'}

@@ -193,7 +193,7 @@ def test_when_every_controller_has_converged_an_hour_passes_without_a_write(monk
     run_virtually(scenario)
 
 
-def test_a_rolling_stateful_set_hardly_ever_writes_against_what_it_has_just_written_itself():
+def test_a_rolling_stateful_set_rarely_conflicts_with_its_own_writes():
     async def scenario(plane: Plane) -> None:
         await Nodes(plane).start('a')
         await plane.controllers('statefulset', 'deployment', 'replicaset')

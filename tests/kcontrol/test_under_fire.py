@@ -23,11 +23,11 @@ from tests.support.plane import Nodes, Plane, run_virtually
 ROLLS = 10
 CRASH_EVERY_S = (1.0, 8.0)
 START_S = 4
-"""Pods of a namesake are ready after one to so many seconds."""
+"""Each pod becomes ready after between one and this many seconds."""
 MANAGERS = {'10.0.0.1': 'one', '10.0.0.2': 'two', '10.0.0.3': 'three'}
 LEASE_S = 15.0
 NODE_AWAY_S = 90.0
-"""50 s until it is Unknown, and then what pods tolerate."""
+"""How long a node stays away: 50 s until it is Unknown, and then as long as pods tolerate that."""
 OVERLAP_S = 0.1
 """A new ReplicaSet may create a pod just before the old one deletes its own: maxSurge bounds their sizes.
 
@@ -50,7 +50,7 @@ def serves(pod: Obj | None) -> bool:
 
 
 class Ledger:
-    """Who took which serving pod away. What the cluster suffers is owed until another pod serves in its stead."""
+    """Records who removed which serving pod. A pod lost to a fault is excused until another pod serves in its place."""
 
     def __init__(self, pods: Any) -> None:
         self._pods, self._owed = pods, 0
@@ -131,7 +131,7 @@ class Fire:
                 continue  # a controller was faster
 
     async def fell_the_leader(self) -> None:
-        """It stops in the middle of its work with the lease in hand, and comes back when it has long been deposed."""
+        """Pause the leader in the middle of its work, holding the lease, and resume it long after it was deposed."""
         lease = await self.plane.admin.get(LEASES, MANAGER_LEASE, 'kube-system')
         holder = lease['spec']['holderIdentity']
         self.leaders.add(holder)
@@ -141,7 +141,7 @@ class Fire:
         host.resume()
 
     async def fell_a_node(self) -> None:
-        """For long enough that its pods are evicted. They end when it is back: nobody else can say that they did."""
+        """Take a node away until its pods are evicted. They end when it is back, since only it can report that."""
         self.nodes.die('b')
         await asyncio.sleep(NODE_AWAY_S)
         await self.nodes.revive('b')
@@ -170,7 +170,7 @@ class Fire:
 
 
 @pytest.mark.needs('minutes')
-def test_a_deployment_rolls_ten_times_under_fire(tmp_path):
+def test_a_deployment_rolls_ten_times_while_pods_nodes_and_leaders_fail(tmp_path):
     total, unavailable, surge = 20, 5, 5
 
     async def scenario(plane: Plane) -> None:
@@ -192,7 +192,7 @@ def test_a_deployment_rolls_ten_times_under_fire(tmp_path):
     run_virtually(scenario)
 
 
-def test_a_stateful_set_keeps_its_order_under_fire(tmp_path):
+def test_a_stateful_set_keeps_its_order_while_pods_nodes_and_leaders_fail(tmp_path):
     total = 5
 
     async def scenario(plane: Plane) -> None:

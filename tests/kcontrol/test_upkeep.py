@@ -74,7 +74,9 @@ def phase(admin, exists):
     return ask
 
 
-async def test_a_claim_gets_the_smallest_volume_and_data_outlive_it(admin, controllers, until, phase):
+async def test_a_claim_gets_the_smallest_volume_which_is_released_after_the_claim_is_deleted(
+    admin, controllers, until, phase
+):
     await controllers(*VOLUMES)
     for name, size in (('big', '10Gi'), ('small', '2Gi'), ('tiny', '1Gi')):
         await admin.create(PERSISTENTVOLUMES, volume(name, size))
@@ -105,7 +107,7 @@ async def test_a_claim_gets_the_smallest_volume_and_data_outlive_it(admin, contr
     await until(phase(PERSISTENTVOLUMES, 'small', None))
 
 
-async def test_a_class_may_wait_for_a_consumer_and_asks_its_provisioner(admin, controllers, until):
+async def test_a_provisioner_is_asked_at_once_or_after_the_first_consumer_as_the_class_says(admin, controllers, until):
     await controllers(*VOLUMES)
     lazy = {'metadata': {'name': 'lazy'}, 'provisioner': 'example.com/p', 'volumeBindingMode': 'WaitForFirstConsumer'}
     await admin.create(STORAGECLASSES, lazy)
@@ -231,7 +233,7 @@ def signing(admin, tmp_path):
     return cert, paths
 
 
-async def test_requests_are_approved_signed_refused_and_cleared(admin, controllers, until, signing):
+async def test_certificate_requests_are_approved_signed_refused_and_cleaned_up(admin, controllers, until, signing):
     authority, paths = signing
     await controllers('csrapproving', 'csrsigning', 'csrcleaner', **paths)
     client = ('digital signature', 'key encipherment', 'client auth')
@@ -314,7 +316,7 @@ async def test_a_token_secret_is_filled_and_goes_with_its_account(admin, control
     await until(gone)
 
 
-async def test_bootstrap_tokens_sign_the_cluster_and_expire(admin, controllers, until, exists):
+async def test_bootstrap_tokens_sign_cluster_info_and_expire(admin, controllers, until, exists):
     with contextlib.suppress(AlreadyExists):
         await admin.create(NAMESPACES, {'metadata': {'name': 'kube-public'}})
     await controllers('bootstrap-signer', 'token-cleaner')

@@ -55,7 +55,7 @@ async def evicting(plane: Plane) -> dict[str, datetime]:
 NODE_CONTROLLERS = ('nodelifecycle', 'tainteviction', 'podgc', 'deployment', 'replicaset')
 
 
-def test_a_silent_node_is_unknown_after_its_grace_and_its_pods_move_when_they_tolerate_it_no_longer(virtually):
+def test_a_silent_node_is_unknown_after_its_grace_and_its_pods_move_when_their_toleration_ends(virtually):
     async def scenario(plane: Plane) -> None:
         nodes = await Nodes(plane).start('a', 'b', 'c')
         await plane.controllers(*NODE_CONTROLLERS)
@@ -172,7 +172,7 @@ def test_when_every_node_is_silent_nothing_is_evicted_and_taints_that_evict_are_
 # --- Deployments and Jobs
 
 
-def test_a_rollout_that_gets_nowhere_is_overdue_after_ten_minutes_and_not_before(virtually):
+def test_a_stalled_rollout_is_overdue_after_ten_minutes_and_not_before(virtually):
     async def scenario(plane: Plane) -> None:
         nodes = await Nodes(plane).start('a')
         nodes.healthy = lambda pod: pod['spec']['containers'][0]['image'] == 'x'
@@ -248,7 +248,7 @@ def test_failed_pods_of_a_job_come_back_after_growing_pauses_and_a_finished_job_
         ),
     ],
 )
-def test_a_daily_job_in_berlin_over_both_changes_of_the_clock(virtually, start, expected):
+def test_a_daily_job_in_berlin_runs_on_time_across_both_daylight_saving_changes(virtually, start, expected):
     async def scenario(plane: Plane) -> None:
         plane.env.clock.set(start)
         await plane.controllers('cronjob')
@@ -272,7 +272,7 @@ def test_a_daily_job_in_berlin_over_both_changes_of_the_clock(virtually, start, 
 # --- the autoscaler
 
 
-def test_load_scales_up_within_two_looks_and_down_only_after_five_quiet_minutes(virtually, monkeypatch):
+def test_load_scales_up_within_two_passes_and_down_only_after_five_quiet_minutes(virtually, monkeypatch):
     load = {'milli': 100.0}
 
     async def usage(client, path, selector, metric=None):
@@ -391,7 +391,7 @@ def test_a_volume_is_detached_once_it_is_unmounted_or_its_node_has_not_answered_
     virtually(scenario)
 
 
-def test_a_token_that_nobody_uses_is_invalid_after_a_year_and_gone_after_two(virtually, monkeypatch):
+def test_an_unused_legacy_token_is_invalid_after_a_year_and_deleted_after_two(virtually, monkeypatch):
     monkeypatch.setattr('kclient.api.WATCH_TIMEOUT_S', 3 * YEAR_S)
     monkeypatch.setattr('kapi.server.handlers.watch.BOOKMARK_INTERVAL_S', YEAR_S)
 
@@ -428,7 +428,7 @@ def test_a_token_that_nobody_uses_is_invalid_after_a_year_and_gone_after_two(vir
     virtually(scenario)
 
 
-def test_a_year_of_sunday_nights_in_berlin_skips_and_doubles_with_the_clock(virtually, monkeypatch):
+def test_a_weekly_night_job_in_berlin_follows_daylight_saving_changes_for_a_year(virtually, monkeypatch):
     # What only keeps long watches alive would be a million requests and bookmarks.
     monkeypatch.setattr('kclient.api.WATCH_TIMEOUT_S', YEAR_S)
     monkeypatch.setattr('kapi.server.handlers.watch.BOOKMARK_INTERVAL_S', YEAR_S / 12)

@@ -40,7 +40,7 @@ def image_of(pod: dict) -> str:
     return pod['spec']['containers'][0]['image']
 
 
-async def test_a_daemon_runs_on_every_fit_node_and_rolls_over(admin, agent, controllers, until, pods):
+async def test_a_daemon_set_runs_on_every_fit_node_and_rolls_to_a_new_template(admin, agent, controllers, until, pods):
     await agent.join('node-2', 'node-3')
     taint = {'key': 'only', 'value': 'x', 'effect': 'NoSchedule'}
     await admin.patch(NODES, 'node-3', {'spec': {'taints': [taint]}})
@@ -177,7 +177,7 @@ async def test_a_budget_follows_its_pods_and_an_eviction_takes_from_it(admin, ag
     )
 
 
-async def test_a_quota_counts_what_is_there(admin, controllers, until):
+async def test_a_quota_counts_the_existing_objects(admin, controllers, until):
     await controllers('resourcequota')
     hard = {
         'pods': '4',

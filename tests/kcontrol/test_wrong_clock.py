@@ -32,7 +32,7 @@ async def start_manager(cluster: Cluster, error_s: float) -> None:
 
 @pytest.mark.kubeling
 @pytest.mark.parametrize('error_s', [-YEAR_S, YEAR_S])
-async def test_jobs_and_tokens_are_neither_deleted_at_once_nor_kept_for_ever(error_s):
+async def test_a_wrong_clock_neither_deletes_jobs_and_tokens_at_once_nor_keeps_them_for_ever(error_s):
     async def left() -> list[str]:
         tokens = await cluster.list('secrets', namespace='kube-system', selector='mine')
         return [found['metadata']['name'] for found in (*await cluster.list('jobs'), *tokens)]
@@ -56,7 +56,7 @@ async def test_jobs_and_tokens_are_neither_deleted_at_once_nor_kept_for_ever(err
 
 @pytest.mark.kubeling
 @pytest.mark.parametrize('error_s', [-YEAR_S, YEAR_S])
-async def test_a_pod_gets_the_time_for_which_it_tolerates_a_taint(error_s):
+async def test_a_wrong_clock_does_not_shorten_a_pods_toleration_of_a_taint(error_s):
     async with Cluster(nodes=1) as cluster:
         await cluster.apply(pod('p', pod_spec(tolerations=[{'key': 'k', 'operator': 'Exists', **TOLERATED}])))
         await cluster.clock.advance(10)
@@ -69,7 +69,7 @@ async def test_a_pod_gets_the_time_for_which_it_tolerates_a_taint(error_s):
 
 
 @pytest.mark.kubeling
-async def test_a_legacy_token_stays_valid():
+async def test_a_wrong_clock_does_not_invalidate_a_legacy_token():
     async with Cluster(nodes=1) as cluster:
         secret = obj('Secret', 'old', metadata={'annotations': {ACCOUNT: 'app'}}, type=TYPE)
         await cluster.apply(obj('ServiceAccount', 'app', secrets=[{'name': 'old'}]), secret)

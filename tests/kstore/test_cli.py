@@ -36,7 +36,7 @@ async def kstore(store: Any, *argv: str) -> tuple[int, list[Any], str]:
     return child.returncode, [json.loads(line) for line in out.splitlines()], err.decode()
 
 
-async def test_what_is_put_is_shown_and_deleted(stores: Stores):
+async def test_a_key_can_be_put_read_and_deleted(stores: Stores):
     store = await stores(1)
     assert await kstore(store, 'put', '/a', '1') == (0, [{'revision': 2}], '')
     code, rows, _ = await kstore(store, 'get', '/', '--prefix')
@@ -54,7 +54,7 @@ async def test_what_is_put_is_shown_and_deleted(stores: Stores):
     assert (await kstore(store, 'get', '/a'))[0] == 1
 
 
-async def test_a_failure_is_one_line_and_exit_code_one(stores: Stores):
+async def test_a_failure_prints_one_line_and_exits_with_code_one(stores: Stores):
     code, rows, err = await kstore(await stores(1), 'compact', '99')
     assert (code, rows) == (1, [])
     assert err == 'kstore: revision 99 is in the future: the store is at 1\n'
@@ -83,7 +83,7 @@ async def test_a_failure_is_one_line_and_exit_code_one(stores: Stores):
         (['frobnicate'], "invalid choice: 'frobnicate'"),
     ],
 )
-def test_wrong_usage_names_the_argument_and_is_exit_code_two(
+def test_wrong_usage_names_the_argument_and_exits_with_code_two(
     argv: list[str], text: str, capsys: pytest.CaptureFixture[str]
 ):
     try:
@@ -119,7 +119,7 @@ async def test_a_value_is_shown_whole_and_cannot_harm_the_terminal(stores: Store
     assert b'[bold]  [/x] \\xff \\x1b[31m ' + b'long ' * 40 in out
 
 
-async def test_what_is_not_there_is_exit_code_one_and_says_so(stores: Stores):
+async def test_a_missing_key_exits_with_code_one_and_says_so(stores: Stores):
     store = await stores(1)
     assert await kstore(store, 'get', 'nope') == (1, [], "kstore: there is no key 'nope'\n")
     code, _, err = await kstore(store, 'lease', 'ttl', '5')
@@ -133,7 +133,7 @@ def test_malformed_transactions_name_what_is_wrong():
         _operation(['put', '/a'])
 
 
-async def test_a_cluster_is_looked_after_from_the_command_line(stores: Stores, tmp_path: Path):
+async def test_the_command_line_administers_a_cluster(stores: Stores, tmp_path: Path):
     store = await stores(3)
     assert (await kstore(store, 'put', '/a', '1'))[0] == 0
     leader = await store.leader()

@@ -1,4 +1,4 @@
-"""Compaction that nobody asked for, in virtual time: by age and by count."""
+"""Automatic compaction by age and by count, in virtual time."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.sim.kstore.store_world import StoreWorld
 
 
 def run(seconds: int, per_second: int, **options: Any) -> tuple[Store, list[int]]:
-    """One member under steady writes; returns its store and its revision at each second."""
+    """Run one member under steady writes, and return its store and its revision at each second."""
     world = StoreWorld(2, members=1, faults=())
     world.options |= options
     revisions: list[int] = []
@@ -36,7 +36,7 @@ def test_revisions_older_than_the_age_are_compacted_and_younger_ones_are_not() -
     assert revisions[30] < store.compacted <= revisions[-40]
 
 
-def test_only_so_many_revisions_are_kept() -> None:
+def test_compaction_by_count_keeps_the_configured_number_of_revisions() -> None:
     store, revisions = run(45, 10, compact_age_s=0, compact_count=100)
     assert revisions[-1] - 350 < store.compacted <= revisions[-1] - 100
 

@@ -51,7 +51,7 @@ def connect(member: Member, name: str, log: list[tuple[str, list[Any]]]) -> Conn
     return connection
 
 
-async def test_an_answer_leaves_before_events_are_made_but_with_them_where_both_are_awaited(member: Member):
+async def test_an_answer_is_sent_before_events_unless_its_connection_also_has_a_watch(member: Member):
     log: list[tuple[str, list[Any]]] = []
     watching, asking = connect(member, 'watching', log), connect(member, 'asking', log)
     watching.watch(1, Scope(b'/', NO_END, 0), 0)
@@ -146,7 +146,7 @@ def crowd(member: Member, size: int, log: list[tuple[str, list[Any]]]) -> list[C
 
 
 def revisions(log: list[tuple[str, list[Any]]], name: str) -> list[list[int]]:
-    """Of the events in each frame that a connection got."""
+    """The revisions of the events in each frame that a connection got."""
     frames = [f for to, written in log if to == name for f in written if f[:2] == [0, Stream.FEED]]
     return [[event[1][3] for event in f[5]] for f in frames]
 
@@ -162,7 +162,7 @@ async def test_only_a_feed_with_many_listeners_batches_events(member: Member, si
 
 
 @pytest.mark.parametrize('cause', ['progress', 'snapshot', 'join', 'size'])
-async def test_a_resting_feed_sends_early(member: Member, cause: str):
+async def test_a_pausing_feed_sends_its_pending_events_early_when_it_must(member: Member, cause: str):
     log: list[tuple[str, list[Any]]] = []
     first = crowd(member, 10, log)[0]
     put(member)

@@ -1,4 +1,4 @@
-"""Swaps of one key take turns: who is answered when, and who never without a read round."""
+"""Compare-and-swaps of one key take turns, and none is refused without a read round."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def line(leader: Leader) -> Contention:
     return Contention(leader, leader, leader, leader.propose)  # type: ignore[arg-type]
 
 
-async def test_losers_come_back_one_at_a_time_and_each_of_them_wins(leader: Leader, line: Contention):
+async def test_losing_swaps_are_answered_one_at_a_time_and_each_retry_wins(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(8)]
     for t in tickets:
         assert line.take(t)
@@ -94,7 +94,7 @@ async def test_losers_come_back_one_at_a_time_and_each_of_them_wins(leader: Lead
     assert not leader.rounds
 
 
-async def test_nobody_waits_long_for_one_that_does_not_come_back(leader: Leader, line: Contention):
+async def test_waiting_swaps_are_answered_soon_when_a_loser_does_not_retry(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(20 * RELEASE_SHARE)]
     for t in tickets:
         assert line.take(t)
@@ -106,7 +106,9 @@ async def test_nobody_waits_long_for_one_that_does_not_come_back(leader: Leader,
     assert leader.lost == tickets[1:]
 
 
-async def test_a_loser_is_told_only_after_a_read_round_that_began_after_it_came(leader: Leader, line: Contention):
+async def test_a_losing_swap_is_answered_only_after_a_read_round_that_began_after_it_arrived(
+    leader: Leader, line: Contention
+):
     first, second, third = (ticket(0) for _ in range(3))
     assert line.take(first)
     assert line.take(second)
@@ -122,7 +124,7 @@ async def test_a_loser_is_told_only_after_a_read_round_that_began_after_it_came(
     assert leader.lost == [second, third]
 
 
-async def test_without_a_leader_all_who_wait_are_tried_again(leader: Leader, line: Contention):
+async def test_all_waiting_swaps_are_retried_when_the_leader_is_lost(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(5)]
     for t in tickets:
         assert line.take(t)
@@ -132,7 +134,7 @@ async def test_without_a_leader_all_who_wait_are_tried_again(leader: Leader, lin
     assert leader.lost == []
 
 
-async def test_proposals_that_come_to_nothing_at_once_do_not_pile_up(leader: Leader, line: Contention):
+async def test_a_long_line_of_swaps_drains_when_proposals_fail_at_once(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(3000)]
     for t in tickets:
         assert line.take(t)

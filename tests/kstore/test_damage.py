@@ -29,7 +29,7 @@ PAGE = os.sysconf('SC_PAGESIZE')
 
 
 def overwrite(file: Path, old: bytes, new: bytes) -> None:
-    """In place, so that a running member sees it too."""
+    """Replace bytes in a file in place, so that a running member sees the change too."""
     data = file.read_bytes()
     assert old in data
     with file.open('r+b') as f:
@@ -49,7 +49,7 @@ async def with_canary(stores: Any, members: int = 1, **options: Any) -> Any:
     return store
 
 
-async def test_a_changed_value_stops_the_start_until_the_file_is_put_back(stores: Any, env: Env):
+async def test_a_corrupted_value_prevents_the_start_until_the_file_is_restored(stores: Any, env: Env):
     store = await with_canary(stores)
     await store.kill(1)
     directory = store.directory / '1'
@@ -71,7 +71,7 @@ async def test_a_changed_value_stops_the_start_until_the_file_is_put_back(stores
 
 @pytest.mark.parametrize('change', [(b'CANARY-1000', b'CANARY-9000'), (b'/canary', b'/canarx')], ids=['value', 'key'])
 @pytest.mark.parametrize('use', ['get', 'list', 'watch', 'swap', 'backup'])
-async def test_damage_under_a_running_member_ends_it_and_reaches_nobody(
+async def test_damage_under_a_running_member_stops_it_and_reaches_no_client(
     stores: Any, env: Env, tmp_path: Path, change: tuple[bytes, bytes], use: str
 ):
     store = await with_canary(stores)
@@ -98,7 +98,7 @@ async def test_damage_under_a_running_member_ends_it_and_reaches_nobody(
     assert not list(tmp_path.glob('backup*'))
 
 
-async def test_a_leader_finds_damage_that_nobody_reads_and_the_others_go_on(stores: Any):
+async def test_a_leader_finds_damage_in_unread_rows_and_the_other_members_go_on(stores: Any):
     store = await with_canary(stores, 3, hash_check_s=1)
     leader, client = await store.leader(), await store.client()
     await until(client.status, lambda status: len(status['reaches']) == 2)
@@ -156,7 +156,7 @@ async def test_a_damaged_list_of_free_pages_costs_no_data(tmp_path: Path):
     assert (tmp_path / 'data.mdb').stat().st_size < len(data)
 
 
-async def test_a_view_that_misses_rows_never_ends_as_a_whole_one(tmp_path: Path):
+async def test_a_scan_that_misses_rows_raises_corrupt(tmp_path: Path):
     whole = await tables(tmp_path)
     with contextlib.closing(LmdbBackend(tmp_path)) as backend, (tmp_path / 'data.mdb').open('r+b', 0) as file:
         for page in range(0, len(whole), PAGE):

@@ -1,4 +1,4 @@
-"""Nobody else touches the data of a running member."""
+"""No other process touches the data of a running member."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from kstore.ops import backup
 Stores = Callable[..., Awaitable[Any]]
 
 
-def test_a_directory_is_held_by_one_at_a_time_and_free_afterwards(tmp_path: Path):
+def test_a_data_directory_is_locked_by_one_process_at_a_time(tmp_path: Path):
     with hold(tmp_path), pytest.raises(Refused, match=f'process {os.getpid()}'), hold(tmp_path):
         pass
     with hold(tmp_path):
@@ -63,7 +63,7 @@ async def test_a_copy_of_another_members_directory_is_refused_and_a_recovered_on
     assert (await client.get(b'/a')).kv.value == b'1'
 
 
-def test_a_full_disk_lets_the_owner_start(tmp_path: Path):
+def test_the_owner_of_a_data_directory_can_claim_it_on_a_full_disk(tmp_path: Path):
     disk = SimDisk(random.Random(1))
     disk.capacity = 0
     claim(tmp_path, disk, 3)

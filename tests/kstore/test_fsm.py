@@ -87,7 +87,7 @@ async def test_a_restart_at_any_point_and_a_snapshot_give_the_same_state(history
 
 
 @given(st.binary(max_size=200))
-def test_no_bytes_of_a_command_harm_the_machine(data: bytes):
+def test_no_command_bytes_crash_the_state_machine(data: bytes):
     machine = Machine()
     machine.raw(data or b'\xc0')
     machine.do(Action.PUT, b'a', b'1')
@@ -155,7 +155,7 @@ def test_entries_without_a_command_only_move_the_index():
     assert machine.do(77)[0] == BadRequest.code
 
 
-async def test_a_snapshot_is_cut_small_and_any_damage_is_noticed():
+async def test_a_snapshot_is_sent_in_small_chunks_and_any_damage_is_noticed():
     machine = Machine()
     for n in range(4):
         machine.do(Action.PUT, b'big%d' % n, bytes([n]) * 1_500_000)
@@ -179,7 +179,7 @@ async def test_a_snapshot_is_cut_small_and_any_damage_is_noticed():
         await Machine().fsm.restore(SnapshotMeta(5, 1, ConfState((1,))), stream(pieces))
 
 
-async def test_nobody_reads_or_flushes_a_state_that_is_half_replaced():
+async def test_a_half_restored_state_is_neither_read_nor_flushed():
     machine = Machine()
     for n in range(50):
         machine.do(Action.PUT, b'%02d' % n, b'new')
@@ -259,7 +259,7 @@ SNAPSHOT = _small_snapshot()
 )
 @example(SNAPSHOT + b'\0', 400)
 @example(SNAPSHOT + frame(pack([int(Table.KEYS), []])), 400)
-async def test_whatever_is_no_whole_snapshot_is_refused(data: bytes, step: int):
+async def test_an_incomplete_or_invalid_snapshot_is_refused(data: bytes, step: int):
     async def stream() -> AsyncIterator[bytes]:
         for at in range(0, len(data), step):
             yield data[at : at + step]

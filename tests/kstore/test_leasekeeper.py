@@ -86,7 +86,7 @@ def grant() -> bytes:
     return Command(Action.GRANT, [LEASE, TTL_S]).encode()
 
 
-def test_a_renewal_withdraws_a_checkpoint_that_is_still_on_its_way():
+def test_a_renewal_withdraws_a_checkpoint_that_is_still_being_proposed():
     stage = Stage()
 
     async def main() -> None:
@@ -130,7 +130,7 @@ def test_a_checkpoint_behind_a_withdrawal_is_withdrawn_too():
     stage.run(main)
 
 
-def test_a_new_leader_counts_from_what_its_predecessors_last_entries_say():
+def test_a_new_leader_starts_lease_clocks_from_its_predecessors_last_entries():
     stage = Stage()
 
     async def main() -> None:
@@ -148,7 +148,7 @@ def test_a_new_leader_counts_from_what_its_predecessors_last_entries_say():
     stage.run(main)
 
 
-def test_a_leader_that_is_deposed_before_it_may_read_starts_no_clock():
+def test_a_leader_that_is_deposed_before_its_first_read_starts_no_lease_clock():
     stage = Stage()
 
     async def main() -> None:
@@ -166,7 +166,7 @@ def test_a_leader_that_is_deposed_before_it_may_read_starts_no_clock():
     stage.run(main)
 
 
-def test_nobody_looks_for_leases_to_end_before_one_is_due():
+def test_the_leader_does_not_poll_for_expired_leases_before_one_is_due():
     stage, ttl_s = Stage(), 4  # too short for a checkpoint
     looks: list[float] = []
     expired = stage.keeper._leases.expired
@@ -190,7 +190,7 @@ def test_nobody_looks_for_leases_to_end_before_one_is_due():
     stage.run(main)
 
 
-def test_a_lease_that_is_granted_between_two_looks_does_not_end_late():
+def test_a_lease_granted_between_two_checks_does_not_expire_late():
     stage = Stage()
 
     async def main() -> None:

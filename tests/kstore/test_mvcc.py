@@ -190,7 +190,7 @@ def test_compaction_of_the_past_or_the_future_is_refused(store: Store):
     assert kvs(store, b'a', revision=2)
 
 
-def test_limit_more_and_count(store: Store):
+def test_a_range_reports_its_count_and_whether_the_limit_cut_it(store: Store):
     for n in range(10):
         put(store, b'k%d' % n, b'x')
     result = read(store, b'k', b'l', limit=4)
@@ -260,7 +260,7 @@ def test_an_answer_over_the_byte_limit_is_cut_and_says_so(store: Store):
     assert (len(result.kvs), result.more, result.cut, result.total) == (3, True, True, 10)
 
 
-def test_sorting_and_filters(store: Store):
+def test_a_range_can_be_sorted_and_filtered(store: Store):
     for n, key in enumerate([b'b', b'c', b'a']):
         put(store, key, b'%d' % (9 - n))
     put(store, b'c', b'0')
@@ -306,7 +306,9 @@ def test_a_transaction_that_only_reads_keeps_the_revision(store: Store):
         (Target.LEASE, Relation.EQUAL, 0, True),
     ],
 )
-def test_compares(store: Store, target: Target, relation: Relation, operand: Any, holds: bool):
+def test_each_compare_target_and_relation_is_evaluated_correctly(
+    store: Store, target: Target, relation: Relation, operand: Any, holds: bool
+):
     put(store, b'a', b'1')
     put(store, b'a', b'2')
     assert transact(store, [[b'a', None, int(target), int(relation), operand]], [], [])[0] is holds
@@ -360,7 +362,7 @@ def test_sizes_over_the_limit_are_refused():
         txn.parse_put(b'k', b'v' * (txn.VALUE_BYTES_MAX + 1))
 
 
-def test_a_put_can_keep_value_or_lease_and_return_what_was(store: Store):
+def test_a_put_can_keep_the_value_or_lease_and_return_the_previous_version(store: Store):
     store.leases.grant(5, 10)
     put(store, b'a', b'1', lease=5)
     result, _ = put(store, b'a', b'', lease=5, flags=PutFlag.IGNORE_VALUE | PutFlag.PREV_KV)

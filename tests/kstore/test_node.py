@@ -73,7 +73,7 @@ def test_a_proposal_is_answered_with_the_state_machines_result() -> None:
     play(body)
 
 
-def test_proposals_of_one_turn_share_one_sync() -> None:
+def test_proposals_of_one_loop_iteration_share_one_sync() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         disk = c.world.host(f'h{leader.config.id}').disk
@@ -92,7 +92,7 @@ def test_proposals_of_one_turn_share_one_sync() -> None:
     play(body)
 
 
-def test_a_follower_acknowledges_what_it_wrote_before_it_applies_what_was_committed_before() -> None:
+def test_a_follower_acknowledges_new_entries_before_it_applies_committed_ones() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         follower = next(n for n in c.nodes.values() if n is not leader)
@@ -212,7 +212,7 @@ def test_a_member_that_was_away_catches_up_through_a_snapshot() -> None:
     play(body)
 
 
-def test_a_snapshot_holds_all_that_its_index_says_also_what_is_committed_in_the_same_turn() -> None:
+def test_a_snapshot_includes_entries_committed_in_the_same_loop_iteration() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         core, fsm = leader._running(), leader._fsm
@@ -321,7 +321,7 @@ def test_a_failing_sync_ends_the_member(prompt: bool) -> None:
     play(body, prompt=prompt)
 
 
-def test_what_a_failed_sync_should_have_written_is_confirmed_by_no_later_turn() -> None:
+def test_entries_of_a_failed_sync_are_never_acknowledged_later() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         follower = next(n for n in c.nodes.values() if n is not leader)
@@ -392,7 +392,7 @@ def test_a_full_disk_makes_a_lone_member_refuse_writes_and_recover(prompt: bool)
 
 
 @pytest.mark.parametrize('prompt', [False, True], ids=['', 'prompt disk'])
-def test_a_leader_with_a_full_disk_hands_over_and_nobody_misses_a_write(prompt: bool) -> None:
+def test_a_leader_with_a_full_disk_hands_over_and_no_write_is_lost(prompt: bool) -> None:
     async def body(c: SimCluster) -> None:
         old = await leader_of(c)
         disk = c.world.host(f'h{old.config.id}').disk
@@ -463,7 +463,7 @@ def test_a_log_that_lost_its_end_refuses_to_start() -> None:
     play(body)
 
 
-def test_a_node_that_does_not_run_answers_at_once() -> None:
+def test_a_node_that_is_not_running_refuses_requests_at_once() -> None:
     c = SimCluster(1)
     node = Node.__new__(Node)
     node._core = None

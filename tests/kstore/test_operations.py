@@ -27,7 +27,7 @@ async def reported(client: StoreClient, field: str, holds: Callable[[Any], bool]
 
 
 async def promote(client: StoreClient, member: int) -> None:
-    """As soon as the learner is in sync."""
+    """Promote a learner as soon as it is in sync."""
 
     async def promoted() -> bool:
         try:
@@ -105,7 +105,7 @@ async def test_a_removed_leader_leaves_its_address_to_its_successor(stores: Stor
     )
 
 
-async def test_changes_that_make_no_sense_are_refused(stores: Stores):
+async def test_invalid_membership_changes_are_refused(stores: Stores):
     store = await stores(3)
     client = await store.client()
     with pytest.raises(Refused, match='3 is a member already'):
@@ -129,7 +129,7 @@ async def test_changes_that_make_no_sense_are_refused(stores: Stores):
         await client.member_remove(others[1])
 
 
-async def test_leadership_moves_where_it_is_sent(stores: Stores):
+async def test_leadership_moves_to_the_requested_member(stores: Stores):
     store = await stores(3)
     client = await store.client()
     await client.put(b'/a', b'1')
@@ -140,7 +140,7 @@ async def test_leadership_moves_where_it_is_sent(stores: Stores):
     await client.put(b'/a', b'2')
 
 
-async def test_a_leader_without_its_majority_does_not_judge_the_membership(stores: Stores):
+async def test_a_leader_without_a_majority_answers_no_membership_request(stores: Stores):
     store = await stores(3)
     leader = await store.leader()
     client = await store.client(endpoints=[store.endpoints[leader - 1]])

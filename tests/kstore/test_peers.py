@@ -44,7 +44,7 @@ async def pipe() -> Pipe:
 
 @pytest.fixture
 async def peers(env: Env, pipe: Pipe) -> Peers:
-    """With a link to member 2."""
+    """A `Peers` with a link to member 2."""
     link = PeerLink(HELLO, 2)
     link.connection_made(pipe)
     pipe.frames.clear()
@@ -61,7 +61,7 @@ def sent(pipe: Pipe) -> list[Message]:
     return found
 
 
-async def test_entries_leave_at_once(peers: Peers, pipe: Pipe):
+async def test_log_entries_are_sent_to_a_peer_at_once(peers: Peers, pipe: Pipe):
     message = append(4, Entry(1, 5, 0, b'x'))
     peers.send([message])
     assert sent(pipe) == [message]

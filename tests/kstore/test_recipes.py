@@ -15,7 +15,7 @@ from tests.support.waiting import until
 Stores = Callable[..., Awaitable[Any]]
 
 
-async def test_a_lock_is_held_by_one_in_order_with_growing_tokens(stores: Stores):
+async def test_a_lock_has_one_holder_at_a_time_in_order_of_arrival_with_growing_tokens(stores: Stores):
     client = await (await stores(1)).client()
     order: list[tuple[int, int]] = []
     inside = 0
@@ -55,7 +55,7 @@ async def test_a_holder_whose_lease_ended_cannot_write_under_the_lock(stores: St
     assert (await client.get(b'/data')).kv.value == b'1'
 
 
-async def test_a_cancelled_waiter_leaves_its_place(stores: Stores):
+async def test_a_cancelled_waiter_gives_up_its_place_in_the_queue(stores: Stores):
     client = await (await stores(1)).client()
     async with Session(client) as first, Session(client) as second, Session(client) as third:
         lock = Lock(first, b'/locks/c')
@@ -71,7 +71,7 @@ async def test_a_cancelled_waiter_leaves_its_place(stores: Stores):
             assert await last > 0
 
 
-async def test_an_election_shows_its_leader_and_passes_on(stores: Stores):
+async def test_an_election_shows_its_leader_and_passes_to_the_next_candidate(stores: Stores):
     client = await (await stores(1)).client()
     async with asyncio.timeout(60), Session(client) as a, Session(client) as b:
         one, two = Election(a, b'/elections/e'), Election(b, b'/elections/e')

@@ -66,7 +66,7 @@ def test_a_newer_stream_replaces_an_unfinished_one() -> None:
     World(1).run(main())
 
 
-def test_an_oversized_chunk_and_a_snapshot_without_end_are_not_stored(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_oversized_chunk_and_an_endless_snapshot_are_not_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot, 'CHUNKS_MAX', 2)
     monkeypatch.setattr(snapshot, 'CHUNK_BYTES_MAX', 10)
     take, _, disk = receiver()
@@ -80,7 +80,7 @@ def test_an_oversized_chunk_and_a_snapshot_without_end_are_not_stored(monkeypatc
     World(1).run(main())
 
 
-def test_a_sender_gives_up_on_a_snapshot_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_sender_gives_up_on_an_endless_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot, 'CHUNKS_MAX', 5)
     sent: list[Message] = []
 
@@ -134,7 +134,7 @@ def test_arbitrary_bytes_in_the_files_are_refused(noise: bytes, name: str) -> No
     World(1).run(main())
 
 
-def test_a_missing_chunk_says_which_and_what_to_do() -> None:
+def test_the_error_for_a_missing_chunk_names_it_and_the_remedy() -> None:
     take, files, disk = receiver()
 
     async def main() -> None:

@@ -30,7 +30,7 @@ async def alarms(client: StoreClient, wanted: list[str]) -> None:
     await until(client.status, lambda status: status['alarms'] == wanted)
 
 
-def test_only_what_needs_room_is_refused_and_only_while_there_is_none():
+def test_only_writes_that_need_space_are_refused_and_only_while_there_is_none():
     space = Space(1000)
     put = Command(Action.PUT, [b'k', b'v'], client=1, sequence=1, acked=1).encode()
     swap = Command(Action.TXN, [[], [[int(Do.PUT), b'k', b'v']], []], client=1, sequence=1, acked=1).encode()
@@ -188,7 +188,7 @@ async def test_a_flush_that_fits_only_in_part_is_a_full_disk_and_can_be_repeated
     engine.close()
 
 
-async def test_a_flush_takes_as_few_turns_as_it_must_to_keep_up_with_those_who_write(
+async def test_a_flush_uses_a_bounded_number_of_loop_iterations_to_keep_up_with_writers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     engine = Engine(LmdbBackend(tmp_path))

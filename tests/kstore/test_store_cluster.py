@@ -45,7 +45,7 @@ async def take(stream: WatchStream, count: int) -> list[Event]:
 
 
 @pytest.mark.parametrize('members', [1, 3])
-async def test_writes_reads_and_compare_and_swap(stores: Stores, members: int):
+async def test_writes_reads_and_compare_and_swap_work_through_the_client(stores: Stores, members: int):
     client = await (await stores(members)).client()
     first = await client.put(b'/a', b'1')
     assert (await client.get(b'/a')).kv == (b'/a', b'1', first.revision, first.revision, 1, 0)
@@ -77,7 +77,7 @@ async def test_a_txn_takes_the_branch_its_compares_choose(stores: Stores):
     assert [kv.key for kv in reply.results[1].kvs] == [b'/a', b'/b']
 
 
-async def test_bad_requests_are_errors_and_leave_the_connection_alone(stores: Stores):
+async def test_bad_requests_get_errors_and_keep_the_connection_open(stores: Stores):
     client = await (await stores(1)).client()
     with pytest.raises(BadRequest, match='key is not provided'):
         await client.put(b'', b'')
@@ -129,7 +129,7 @@ async def test_garbage_closes_its_own_connection_only(stores: Stores, garbage: b
     assert (await client.get(b'/a')).kv.value == b'1'
 
 
-async def test_a_watch_has_history_present_and_previous_values(stores: Stores):
+async def test_a_watch_delivers_past_and_new_events_with_previous_values(stores: Stores):
     client = await (await stores(3)).client()
     first = (await client.put(b'/w/a', b'1')).revision
     await client.put(b'/elsewhere', b'')
@@ -142,7 +142,7 @@ async def test_a_watch_has_history_present_and_previous_values(stores: Stores):
     assert events[2].kv.mod_revision == first + 3
 
 
-async def test_a_watch_from_now_sees_only_what_comes(stores: Stores):
+async def test_a_watch_from_now_sees_only_later_events(stores: Stores):
     client = await (await stores(1)).client()
     await client.put(b'/a', b'old')
     async with client.watch(b'/', b'0', prev_kv=False, deletes=False) as stream:
@@ -174,7 +174,7 @@ async def test_a_watch_that_is_followed_by_callbacks_gets_what_iteration_would(s
     assert [type(e) for e in errors] == [Stopped]
 
 
-async def test_a_watch_of_deletions_and_one_from_a_revision_to_come_see_nothing_else(stores: Stores):
+async def test_a_watch_filtered_to_deletions_or_from_a_future_revision_sees_nothing_else(stores: Stores):
     client = await (await stores(1)).client()
     start = await client.revision()
     async with (
@@ -218,7 +218,7 @@ async def test_watching_a_compacted_revision_is_an_error_that_says_where_to_go_o
         assert [e.kv.value for e in await take(stream, 2)] == [b'3', b'4']
 
 
-async def test_progress_is_told_when_asked_for(stores: Stores):
+async def test_a_progress_notice_is_sent_on_request(stores: Stores):
     client = await (await stores(1)).client()
     async with client.watch(b'/x', None, progress=True) as stream:
         revision = (await client.put(b'/other', b'')).revision
@@ -261,7 +261,7 @@ async def test_a_connection_that_does_not_read_is_fed_from_history_once_it_does(
     assert [e.kv.mod_revision for e in events] == list(range(2, 32))
 
 
-async def test_a_lease_takes_its_keys_along(stores: Stores):
+async def test_the_end_of_a_lease_deletes_its_keys(stores: Stores):
     client = await (await stores(3)).client()
     kept, ended = await client.lease_grant(3), await client.lease_grant(3)
     await client.put(b'/kept', b'', lease=kept)
@@ -302,7 +302,7 @@ async def test_every_member_serves_every_request(stores: Stores):
             assert (await take(stream, 1))[0].kv.key == key
 
 
-async def test_the_death_of_the_leader_costs_nobody_a_write_or_an_event(stores: Stores):
+async def test_the_death_of_the_leader_loses_no_write_and_no_event(stores: Stores):
     store = await stores(3)
     client = await store.client(deadline_s=20.0)
     watcher = await store.client(deadline_s=20.0)
@@ -320,7 +320,7 @@ async def test_the_death_of_the_leader_costs_nobody_a_write_or_an_event(stores: 
     assert [e.kv.version for e in events] == [1] * 60
 
 
-async def test_everything_is_there_after_all_members_stopped(stores: Stores):
+async def test_all_data_survive_a_restart_of_all_members(stores: Stores):
     store = await stores(3)
     client = await store.client(deadline_s=20.0)
     lease = await client.lease_grant(1000)
@@ -372,7 +372,7 @@ async def test_a_reply_that_is_lost_does_not_make_the_write_happen_twice(stores:
     assert (kv.version, kv.mod_revision) == (2, reply.revision)
 
 
-async def test_a_closed_client_and_a_missing_store_say_so(stores: Stores, env: Env):
+async def test_a_closed_client_and_an_unreachable_store_give_clear_errors(stores: Stores, env: Env):
     client = await (await stores(1)).client()
     await client.close()
     with pytest.raises(Stopped):

@@ -43,7 +43,7 @@ async def test_three_members_and_their_clients_speak_only_tls(stores: Stores, tm
     await client.put(b'/a', b'2')
 
 
-async def test_who_is_not_believed_is_told_why(stores: Stores, tmp_path: Path):
+async def test_a_rejected_certificate_is_explained_to_the_client(stores: Stores, tmp_path: Path):
     ours, theirs = Authority(tmp_path, 'ours'), Authority(tmp_path, 'theirs')
     cert, key = ours.issue('member', 'member')
     store = await stores(1, tls_cert=cert, tls_key=key, tls_ca=ours.file)

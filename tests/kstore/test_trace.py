@@ -71,11 +71,11 @@ def test_a_quick_write_is_counted_and_not_logged() -> None:
         ((99,), {'command': 'malformed'}),
     ],
 )
-def test_a_command_is_named_in_words(command: tuple[Any, ...], told: dict[str, Any]) -> None:
+def test_a_trace_describes_a_command_by_its_name_and_key(command: tuple[Any, ...], told: dict[str, Any]) -> None:
     assert describe(Command(command[0], command[1:]).encode()) == told
 
 
-async def test_a_member_started_with_the_flag_tells_of_every_write(stores: Stores):
+async def test_a_member_with_trace_ms_logs_each_slow_write(stores: Stores):
     store = await stores(1, trace_ms=0.0001)
     client = await store.client()
     with capture_logs() as logs:

@@ -1,4 +1,4 @@
-"""Who fills the store."""
+"""Counts of keys and bytes by prefix."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Stores = Callable[..., Awaitable[Any]]
         (b'plain', 2, b'plain'),
     ],
 )
-def test_a_key_counts_under_its_first_parts(key: bytes, depth: int, prefix: bytes) -> None:
+def test_a_key_is_counted_under_its_leading_path_segments(key: bytes, depth: int, prefix: bytes) -> None:
     assert usage.prefix_of(key, depth) == prefix
 
 

@@ -51,18 +51,18 @@ def written(directory: Path, batches: Sequence[Sequence[Entry]], segment_bytes: 
     return max(directory.glob('*.wal'))
 
 
-def test_a_new_log_is_empty_and_knows_its_members(tmp_path: Path) -> None:
+def test_a_new_log_is_empty_and_has_the_initial_membership(tmp_path: Path) -> None:
     assert reopen(tmp_path) == Recovered(HardState(0, 0, 0), SnapshotMeta(0, 0, CONF), [], 0)
 
 
-def test_what_was_flushed_comes_back(tmp_path: Path) -> None:
+def test_flushed_entries_are_recovered(tmp_path: Path) -> None:
     written(tmp_path, [entries(1, 3), entries(4, 4)])
     found = reopen(tmp_path)
     assert found.hard_state == STATE
     assert found.entries == entries(1, 4)
 
 
-def test_what_was_not_flushed_does_not(tmp_path: Path) -> None:
+def test_unflushed_entries_are_not_recovered(tmp_path: Path) -> None:
     wal, _ = open_wal(tmp_path)
     wal.append(STATE, entries(1, 2))
     wal.flush()
@@ -84,7 +84,7 @@ def test_a_later_append_replaces_the_suffix_it_conflicts_with(tmp_path: Path) ->
     assert reopen(tmp_path).entries == entries(1, 3) + entries(4, 5, term=2)
 
 
-def test_segments_follow_each_other_and_old_ones_can_go(tmp_path: Path) -> None:
+def test_segments_follow_each_other_and_old_ones_can_be_dropped(tmp_path: Path) -> None:
     wal, _ = open_wal(tmp_path, segment_bytes=1_000)
     for i in range(1, 101):
         wal.append(STATE, entries(i, i))
@@ -101,7 +101,7 @@ def test_segments_follow_each_other_and_old_ones_can_go(tmp_path: Path) -> None:
     assert found.entries == entries(61, 100)
 
 
-def test_a_snapshot_that_replaces_the_log_voids_what_was_there(tmp_path: Path) -> None:
+def test_a_snapshot_that_replaces_the_log_discards_the_old_entries(tmp_path: Path) -> None:
     wal, _ = open_wal(tmp_path)
     wal.append(STATE, entries(1, 30))
     wal.mark(SnapshotMeta(20, 3, CONF), replaces=True)
@@ -113,7 +113,7 @@ def test_a_snapshot_that_replaces_the_log_voids_what_was_there(tmp_path: Path) -
     assert found.entries == entries(21, 22, term=3)
 
 
-def test_a_rewrite_below_a_later_beginning_still_cuts_what_followed(tmp_path: Path) -> None:
+def test_an_overwritten_suffix_stays_cut_after_a_later_snapshot_mark(tmp_path: Path) -> None:
     wal, _ = open_wal(tmp_path)
     wal.append(STATE, entries(1, 10))
     wal.append(HardState(2, 0, 0), entries(5, 6, term=2))
@@ -150,7 +150,7 @@ def test_a_missing_sector_in_the_last_write_is_a_torn_tail(tmp_path: Path) -> No
     assert reopen(tmp_path).entries == entries(1, 5)
 
 
-def test_zeros_written_ahead_are_no_torn_tail(tmp_path: Path) -> None:
+def test_preallocated_zeros_are_not_a_torn_tail(tmp_path: Path) -> None:
     wal, _ = open_wal(tmp_path / 'log')
     for i in range(1, 4):
         wal.append(STATE, entries(i, i))
@@ -183,7 +183,7 @@ def test_a_write_over_zeros_that_misses_a_sector_is_a_torn_tail(tmp_path: Path, 
     assert found.cut > 0
 
 
-def test_damage_before_zeros_written_ahead_refuses_to_start(tmp_path: Path) -> None:
+def test_damage_before_preallocated_zeros_prevents_the_start(tmp_path: Path) -> None:
     wal, _ = open_wal(tmp_path)
     wal.append(STATE, entries(1, 5))
     wal.flush()
@@ -228,7 +228,7 @@ def test_a_crash_loses_nothing_that_was_flushed(seed: int) -> None:
         disk.crash()
 
 
-def test_damage_before_synced_records_refuses_to_start(tmp_path: Path) -> None:
+def test_damage_before_synced_records_prevents_the_start(tmp_path: Path) -> None:
     path = written(tmp_path, [entries(1, 5), entries(6, 9), entries(10, 12)])
     data = bytearray(path.read_bytes())
     data[300] ^= 1
@@ -273,14 +273,14 @@ def test_no_flipped_bit_in_the_last_record_passes_as_a_torn_tail(data: bytes) ->
         disk.damage(path, at)
 
 
-def test_a_missing_segment_refuses_to_start(tmp_path: Path) -> None:
+def test_a_missing_segment_prevents_the_start(tmp_path: Path) -> None:
     written(tmp_path, [entries(i, i) for i in range(1, 101)], segment_bytes=1_000)
     sorted(tmp_path.glob('*.wal'))[2].unlink()
     with pytest.raises(WalCorrupt, match='a segment is missing'):
         reopen(tmp_path)
 
 
-def test_a_missing_beginning_refuses_to_start(tmp_path: Path) -> None:
+def test_a_missing_beginning_of_the_log_prevents_the_start(tmp_path: Path) -> None:
     written(tmp_path, [entries(i, i) for i in range(1, 101)], segment_bytes=1_000)
     min(tmp_path.glob('*.wal')).unlink()
     with pytest.raises(WalCorrupt, match='follows on 0'):
@@ -347,7 +347,9 @@ values: st.SearchStrategy[Any] = st.recursive(
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 4), values, values, values), min_size=1, max_size=3), st.integers(1, 4))
-def test_sound_records_around_nonsense_are_refused_or_read(records: list[tuple[Any, ...]], fields: int) -> None:
+def test_records_with_valid_checksums_and_meaningless_payloads_never_crash_the_reader(
+    records: list[tuple[Any, ...]], fields: int
+) -> None:
     with tempfile.TemporaryDirectory() as name:
         path = written(Path(name), [entries(1, 4)])
         noise = b''.join(wal_module._frame(msgpack.packb(record[:fields]), 0) for record in records)
@@ -366,7 +368,7 @@ def test_a_log_of_the_first_version_is_refused_as_such() -> None:
         assert path.read_bytes()[4:] == data[4:]
 
 
-def test_a_record_that_claims_to_be_huge_reserves_nothing() -> None:
+def test_a_record_that_claims_to_be_huge_allocates_no_memory() -> None:
     with tempfile.TemporaryDirectory() as name:
         path = written(Path(name), [entries(1, 4)])
         front = wal_module._FRONT.pack(wal_module._MAGIC, wal_module.PAYLOAD_BYTES_MAX, 0)
@@ -417,7 +419,7 @@ def test_a_batch_that_does_not_fit_leaves_no_trace_and_fits_once_there_is_room()
     assert reopened(disk).entries == entries(1, 40)
 
 
-def test_a_full_disk_is_told_while_half_a_segment_is_left() -> None:
+def test_a_full_disk_is_reported_while_half_a_segment_is_left() -> None:
     wal, disk = small(1 << 20)
     i = 0
     while disk.used < 1_200:
@@ -450,7 +452,7 @@ def test_a_failed_sync_is_not_taken_for_a_full_disk() -> None:
         wal.flush()
 
 
-def test_what_a_killed_process_left_unsynced_is_durable_once_it_was_read() -> None:
+def test_unsynced_records_of_a_killed_process_are_durable_once_they_were_recovered() -> None:
     wal, disk = small(1 << 20, segment_bytes=1 << 20)
     for i in range(1, 6):
         disk.sync_error = OSError(errno.EIO, 'killed before the sync')

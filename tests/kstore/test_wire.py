@@ -32,7 +32,7 @@ def test_arbitrary_bytes_raise_protocol_error_or_give_values(data: bytes):
 
 
 @given(st.binary(max_size=60))
-def test_no_hello_but_our_own_is_accepted(data: bytes):
+def test_only_a_hello_of_our_protocol_is_accepted(data: bytes):
     with pytest.raises(ProtocolError):
         wire.Hello.decode(data)
 
@@ -54,8 +54,8 @@ def test_a_huge_claimed_array_is_refused():
 
 
 @pytest.mark.parametrize('what', [b'\xdd', b'\xdf', b'\xdb', b'\xc6', b'\xc9', b'\xdc\xff\xff' * 300 + b'\xdd'])
-def test_a_claimed_size_reserves_nothing(what: bytes):
-    """Array, map, text, bytes, extension of 4 GiB; arrays in arrays."""
+def test_a_claimed_size_allocates_no_memory(what: bytes):
+    """The cases are an array, a map, a text, bytes and an extension of 4 GiB, and nested arrays."""
     tracemalloc.start()
     try:
         with pytest.raises(ProtocolError):
@@ -72,7 +72,7 @@ def test_deep_nesting_is_refused():
         wire.unpack(b'\x91' * 5000 + b'\x01')
 
 
-def test_a_reply_glues_a_packed_result():
+def test_a_reply_frame_wraps_an_already_packed_result():
     (payload,) = wire.FrameReader().feed(wire.reply(70000, wire.success(wire.pack([1, b'x']))))
     assert wire.unpack(payload) == [70000, 0, [1, b'x']]
 

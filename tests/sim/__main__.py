@@ -33,7 +33,7 @@ REPORT_S = 10.0
 
 
 def one(case: tuple[str, int]) -> tuple[str, int, str]:
-    """The reason of the failure, or an empty text."""
+    """Run one seed, and return its world, its number and the reason of the failure, which is empty for a success."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     world, seed = case
     try:

@@ -1,4 +1,6 @@
-"""When the change happened that a write of Endpoints or slices reports. kube-proxy measures its delay from it.
+"""When the change happened that a write of Endpoints or slices reports (the trigger time).
+
+kube-proxy measures its delay from it.
 
 Source: k8s.io/endpointslice/util/trigger_time_tracker.go.
 """

@@ -70,14 +70,14 @@ async def ask(chain: Chain, a: Attributes) -> None:
         ('DELETE', 'pods', []),
     ],
 )
-async def test_plugins_are_asked_in_order_about_what_they_are_for(operation: Operation, plural: str, wanted: list[str]):
+async def test_plugins_run_in_order_and_only_for_their_resources(operation: Operation, plural: str, wanted: list[str]):
     asked: list[str] = []
     plugins = (Validating('a', asked), Mutating('b', asked), OfPods('c', asked), OfSecrets('d', asked))
     await ask(Chain(plugins), write(operation, plural))
     assert asked == wanted
 
 
-async def test_what_was_reserved_is_given_back_when_a_later_plugin_refuses():
+async def test_a_reservation_is_released_when_a_later_plugin_refuses():
     given_back: list[str] = []
 
     class Reserving(Mutating):

@@ -97,7 +97,9 @@ async def test_a_pod_that_enters_the_scope_of_a_quota_is_counted_in_full(api: An
     assert 'exceeded quota: q' in await refusal(api.patch(f'{CORE}/pods/p', {'spec': {'activeDeadlineSeconds': 5}}))
 
 
-async def test_an_enforced_level_warns_of_templates_and_judges_a_running_pod_only_for_a_new_image(api: Any) -> None:
+async def test_an_enforced_level_warns_about_templates_and_rechecks_a_running_pod_only_for_a_new_image(
+    api: Any,
+) -> None:
     await api.post(f'{CORE}/pods', pod(hostPID=True))
     await label(api, enforce='baseline')
     made = await api.post(f'{CORE}/podtemplates', {'metadata': {'name': 't'}, 'template': pod(hostPID=True)})

@@ -38,7 +38,7 @@ def configmap(name: str = 'c', **data: str) -> Obj:
     return {'metadata': {'name': name, 'labels': {'a': 'b'}}, 'data': data or {'k': 'v'}}
 
 
-async def test_a_request_for_these_kinds_names_the_release_that_has_them(api: Any):
+async def test_a_request_for_a_mutating_policy_warns_which_release_has_the_kind(api: Any):
     for plural in ('mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'):
         assert 'available in v1.36+' in (await api.get(f'{GROUP}/{plural}')).headers['Warning']
 
@@ -94,7 +94,9 @@ async def test_variables_parameters_and_a_ternary_within_an_object_work(api: Any
     (apply('object.spec.nosuch'), 'no such key'),
     (patch('"text"'), 'must be a list'),
 ])  # fmt: skip
-async def test_what_cannot_be_done_refuses_the_write_unless_told_to_ignore(api: Any, mutation: Obj, why: str):
+async def test_a_failing_mutation_refuses_the_write_unless_its_failure_policy_is_ignore(
+    api: Any, mutation: Obj, why: str
+):
     await api.post(f'{CORE}/serviceaccounts', {'metadata': {'name': 'default'}})
     await install(api, 'bad', mutation, resource='pods')
     pod = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
@@ -106,7 +108,7 @@ async def test_what_cannot_be_done_refuses_the_write_unless_told_to_ignore(api: 
     assert 'args' not in made.json['spec']['containers'][0]
 
 
-async def test_a_policy_that_asks_for_it_runs_again_after_a_later_one(api: Any):
+async def test_a_policy_with_reinvocation_runs_again_after_a_later_one(api: Any):
     first = (
         'has(object.data.late) ? Object{data: Object.data{first: "saw it"}} : Object{data: Object.data{first: "no"}}'
     )

@@ -64,7 +64,9 @@ async def label(api: Any, **levels: str) -> None:
         ({'security': GOOD, 'securityContext': {'sysctls': [{'name': 'net.ipv4.tcp_rmem', 'value': '1'}]}}, '', ''),
     ],
 )  # fmt: skip
-async def test_pod_security_levels(api: Any, change: Any, baseline: str, restricted: str) -> None:
+async def test_each_pod_security_level_refuses_only_the_pods_that_break_it(
+    api: Any, change: Any, baseline: str, restricted: str
+) -> None:
     for level, broken in (('privileged', ''), ('baseline', baseline), ('restricted', restricted)):
         await label(api, enforce=level)
         made = await api.post(f'{CORE}/pods?dryRun=All', pod(**change))
@@ -115,7 +117,9 @@ PROBE = {'httpGet': {'host': 'h', 'port': 80}}
     ('baseline', 18, {'containers': containers({'seccompProfile': {'type': 'Unconfined'}})},
      'seccompProfile (forbidden annotation container.seccomp.security.alpha.kubernetes.io/a="unconfined")'),
 ])  # fmt: skip
-def test_pod_security_says_who_broke_what(level: Level, minor: int, spec: dict[str, Any], text: str) -> None:
+def test_a_pod_security_violation_names_the_rule_and_the_container(
+    level: Level, minor: int, spec: dict[str, Any], text: str
+) -> None:
     meta = {'annotations': {'container.seccomp.security.alpha.kubernetes.io/a': 'unconfined'}}
     assert ', '.join(map(str, violations(level, (1, minor), meta, spec))) == text
 
@@ -182,7 +186,7 @@ async def test_a_tightened_namespace_names_the_pods_that_would_be_refused(api: A
         assert (refused.status, 'must be "latest" or "v1.x"' in refused.json['message']) == (422, True)
 
 
-async def test_limit_ranges_fill_in_and_bound(api: Any) -> None:
+async def test_limit_ranges_fill_in_defaults_and_enforce_bounds(api: Any) -> None:
     limit = {
         'type': 'Container', 'default': {'cpu': '500m'}, 'defaultRequest': {'cpu': '100m'}, 'max': {'cpu': '2'},
         'min': {'cpu': '50m'}, 'maxLimitRequestRatio': {'cpu': '10'},
@@ -203,7 +207,7 @@ async def test_limit_ranges_fill_in_and_bound(api: Any) -> None:
         assert why in refused.json['message']
 
 
-async def test_a_ratio_of_limit_to_request_needs_both(api: Any) -> None:
+async def test_a_limit_to_request_ratio_requires_both_a_limit_and_a_request(api: Any) -> None:
     limit = {'type': 'Container', 'maxLimitRequestRatio': {'memory': '2'}}
     await api.post(f'{CORE}/limitranges', {'metadata': {'name': 'l'}, 'spec': {'limits': [limit]}})
     await api.get(f'{CORE}/limitranges')
@@ -228,7 +232,7 @@ async def test_claims_get_the_default_storage_class(api: Any) -> None:
     assert (await api.post(f'{CORE}/persistentvolumeclaims', none)).json['spec']['storageClassName'] == ''
 
 
-async def test_ingresses_get_the_default_class_unless_they_name_one_in_either_way(api: Any) -> None:
+async def test_an_ingress_gets_the_default_class_unless_a_field_or_annotation_names_one(api: Any) -> None:
     classes, ingresses = (f'/apis/networking.k8s.io/v1/{p}' for p in ('ingressclasses', 'namespaces/default/ingresses'))
     meta = {'name': 'usual', 'annotations': {'ingressclass.kubernetes.io/is-default-class': 'true'}}
     assert (await api.post(classes, {'metadata': meta, 'spec': {'controller': 'x/y'}})).status == 201
@@ -267,7 +271,7 @@ async def test_a_claim_may_grow_when_it_is_bound_and_its_class_allows_it_and_nev
     assert 'field can not be less than status.capacity' in await resize('elastic', '2Gi')
 
 
-async def test_a_claim_without_a_class_takes_one_later_and_keeps_it(api: Any) -> None:
+async def test_a_claim_without_a_storage_class_can_set_one_once(api: Any) -> None:
     claims = f'{CORE}/persistentvolumeclaims'
     spec = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
     await api.post(claims, {'metadata': {'name': 'a'}, 'spec': spec})
@@ -296,7 +300,7 @@ ENFORCEMENT = 'OwnerReferencesPermissionEnforcement'
 
 
 @pytest.mark.parametrize('enforced', [False, True])
-async def test_owners_are_set_only_by_those_who_may_where_that_is_enforced(serve: Any, enforced: bool) -> None:
+async def test_setting_owner_references_needs_permission_when_that_plugin_is_on(serve: Any, enforced: bool) -> None:
     async with serve(enable_admission_plugins=(ENFORCEMENT,) if enforced else ()) as world:
         await check_owners(world, await world.user('admin', 'system:masters'), enforced)
 
@@ -335,7 +339,7 @@ async def check_owners(world: Any, api: Any, enforced: bool) -> None:
         (Switches(on=('Priority',), off=('Priority',)), 'both name Priority'),
     ],
 )
-def test_switches_that_make_no_sense_are_refused(switches: Switches, why: str) -> None:
+def test_unknown_or_contradictory_plugin_flags_are_refused(switches: Switches, why: str) -> None:
     plugins: Any = [SimpleNamespace(name=n) for n in ('Priority', 'DefaultIngressClass', 'RbacEscalation')]
     with pytest.raises(BadSetting, match=re.escape(why)):
         switches.chosen(plugins)
@@ -355,7 +359,7 @@ def request(*groups: str) -> str:
     return base64.b64encode(made.public_bytes(serialization.Encoding.PEM)).decode()
 
 
-async def test_certificate_requests_name_their_author_and_are_decided_by_permission(world: Any, api: Any) -> None:
+async def test_a_certificate_request_records_its_requester_and_approval_needs_permission(world: Any, api: Any) -> None:
     requests = '/apis/certificates.k8s.io/v1/certificatesigningrequests'
     rbac = '/apis/rbac.authorization.k8s.io/v1'
     rules = [{'verbs': ['*'], 'apiGroups': ['certificates.k8s.io'],

@@ -26,7 +26,7 @@ async def fill(apis: list[Any], n: int) -> list[int]:
     return sorted(r.status for r in replies)
 
 
-async def test_fifty_creates_against_ten_places_yield_ten_on_two_servers(serve: Any, env: Any) -> None:
+async def test_a_quota_of_ten_admits_ten_of_fifty_concurrent_creates_on_two_servers(serve: Any, env: Any) -> None:
     storage = open_storage('memory://', env)
     async with serve(storage) as one, serve(storage) as two:
         apis = [await w.user('admin', 'system:masters') for w in (one, two)]
@@ -38,7 +38,7 @@ async def test_fifty_creates_against_ten_places_yield_ten_on_two_servers(serve: 
         assert status == {'hard': {'configmaps': '10'}, 'used': {'configmaps': '10'}}
 
 
-async def test_the_refusal_says_what_was_asked_used_and_allowed(api: Any) -> None:
+async def test_a_quota_refusal_states_the_requested_used_and_limited_amounts(api: Any) -> None:
     await api.post(f'{CORE}/resourcequotas', quota(configmaps='1'))
     await api.get(f'{CORE}/resourcequotas')
     await api.post(f'{CORE}/configmaps', configmap(1))
@@ -48,7 +48,7 @@ async def test_the_refusal_says_what_was_asked_used_and_allowed(api: Any) -> Non
     assert refused.json['message'] == f'configmaps "c2" is forbidden: {expected}'
 
 
-async def test_a_place_is_free_again_after_deletion_failure_and_dry_run(api: Any) -> None:
+async def test_quota_is_free_again_after_a_deletion_a_failed_write_and_a_dry_run(api: Any) -> None:
     await api.post(f'{CORE}/resourcequotas', quota(configmaps='2'))
     await api.post(f'{CORE}/configmaps', configmap(1))
     for _ in range(3):
@@ -60,14 +60,14 @@ async def test_a_place_is_free_again_after_deletion_failure_and_dry_run(api: Any
     assert (await api.post(f'{CORE}/configmaps?dryRun=All', configmap(4))).status == 403
 
 
-async def test_two_quotas_are_taken_together_or_not_at_all(api: Any) -> None:
+async def test_a_write_reserves_in_both_of_two_quotas_or_in_neither(api: Any) -> None:
     await api.post(f'{CORE}/resourcequotas', quota('a', configmaps='5'))
     await api.post(f'{CORE}/resourcequotas', quota('b', configmaps='0'))
     assert (await api.post(f'{CORE}/configmaps', configmap(1))).status == 403
     assert (await api.get(f'{CORE}/resourcequotas/a')).json['status']['used'] == {'configmaps': '0'}
 
 
-async def test_pods_must_state_what_a_quota_counts_and_finished_ones_are_free(api: Any) -> None:
+async def test_pods_must_state_the_resources_that_a_quota_limits_and_finished_pods_use_none(api: Any) -> None:
     await api.post(f'{CORE}/resourcequotas', quota(requests_cpu='1', pods='2'))
     silent = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
     refused = await api.post(f'{CORE}/pods', silent)
@@ -85,7 +85,7 @@ async def test_pods_must_state_what_a_quota_counts_and_finished_ones_are_free(ap
     assert (await api.post(f'{CORE}/pods', pod('b', '500m'))).status == 201
 
 
-async def test_an_update_that_asks_for_more_counts(api: Any) -> None:
+async def test_an_update_that_requests_more_counts_against_the_quota(api: Any) -> None:
     await api.post(f'{CORE}/resourcequotas', quota(services_nodeports='1'))
     service = {'metadata': {'name': 's'}, 'spec': {'type': 'ClusterIP', 'ports': [{'port': 1}]}}
     assert (await api.post(f'{CORE}/services', service)).status == 201
@@ -97,7 +97,9 @@ async def test_an_update_that_asks_for_more_counts(api: Any) -> None:
 
 
 @pytest.mark.parametrize(('scope', 'statuses'), [('BestEffort', (403, 201)), ('NotBestEffort', (201, 403))])
-async def test_scopes_choose_pods(api: Any, scope: str, statuses: tuple[int, int]) -> None:
+async def test_a_scoped_quota_counts_only_the_pods_in_its_scope(
+    api: Any, scope: str, statuses: tuple[int, int]
+) -> None:
     await api.post(f'{CORE}/resourcequotas', quota(scopes=[scope], pods='0'))
     requests = {'requests': {'cpu': '1'}}
     for name, resources, status in (('a', {}, statuses[0]), ('b', requests, statuses[1])):
@@ -161,7 +163,7 @@ async def test_every_scope_counts_its_own_pods_and_no_others(
         ('count/jobs.batch', ['Terminating'], [], ''),
     ],
 )
-async def test_scopes_must_suit_each_other_and_what_is_limited(
+async def test_quota_scopes_must_be_compatible_with_each_other_and_with_the_limited_resources(
     api: Any, hard: str, scopes: list[str], selector: list[tuple[str, str, list[str]]], why: str
 ) -> None:
     wanted = [{'scopeName': s, 'operator': o, 'values': v} for s, o, v in selector]

@@ -35,7 +35,7 @@ async def warning_of_a_deployment(api: Any) -> str:
     return str(made.headers['Warning'])
 
 
-async def test_baseline_refuses_programs_and_the_network_of_the_machine(api: Any) -> None:
+async def test_baseline_refuses_host_programs_and_the_host_network(api: Any) -> None:
     await api.post(f'{CORE}/pods', pod('plain'))
     await api.post(f'{CORE}/pods', pod('earlier', PROGRAMS[0]))
     for image in PROGRAMS:
@@ -74,7 +74,7 @@ async def test_a_cluster_can_refuse_programs_of_the_machine_in_every_namespace(s
         assert (await api.patch(f'{CORE}/pods/static', {'metadata': {'labels': {'a': 'b'}}})).status == 200
 
 
-async def test_external_addresses_and_cached_images_can_be_denied(serve: Any, api: Any) -> None:
+async def test_plugins_can_deny_external_ips_and_force_image_pulls(serve: Any, api: Any) -> None:
     service = {'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80}], 'externalIPs': ['192.0.2.1']}}
     assert (await api.post(f'{CORE}/services', service)).status == 201
     cached = pod('p', 'app:1')

@@ -1,4 +1,4 @@
-"""Types of CEL expressions: what is wrong is told in cel-go's words, and nothing that is right is complained of."""
+"""Type checking of CEL: errors have cel-go's words, and correct expressions get none."""
 
 from __future__ import annotations
 
@@ -71,12 +71,12 @@ def mistakes(text: str) -> list[str]:
 
 
 @pytest.mark.parametrize('text', GOOD)
-def test_what_is_right_is_not_complained_of(text: str) -> None:
+def test_a_well_typed_expression_has_no_errors(text: str) -> None:
     assert mistakes(text) == []
 
 
 @pytest.mark.parametrize(('text', 'column', 'why'), BAD)
-def test_what_is_wrong_is_told_with_its_place(text: str, column: int, why: str) -> None:
+def test_a_type_error_is_reported_with_its_position(text: str, column: int, why: str) -> None:
     assert mistakes(text) == [f'ERROR: <input>:1:{column}: {why}\n | {text}\n | {"." * (column - 1)}^']
 
 
@@ -94,7 +94,7 @@ async def observed(api: Any, generation: int) -> dict[str, Any]:
     return (await api.patch(f'{GROUP}/p/status', {'status': status})).json['status']
 
 
-async def test_a_policy_says_what_does_not_suit_the_kinds_that_it_is_about(api: Any) -> None:
+async def test_a_policys_status_reports_type_errors_against_the_kinds_that_it_matches(api: Any) -> None:
     variables = [{'name': 'n', 'expression': 'object.spec.replicas'}]
     body = policy('object.spec.replicas > 1', "object.spec.paused || variables.n == 'x'", variables=variables)
     assert (await api.post(GROUP, body)).json['status'] == {}
@@ -107,7 +107,7 @@ async def test_a_policy_says_what_does_not_suit_the_kinds_that_it_is_about(api: 
     assert await observed(api, 2) == {'observedGeneration': 2, 'typeChecking': {}}
 
 
-async def test_custom_resources_have_types_too(world: Any, api: Any) -> None:
+async def test_policies_are_type_checked_against_custom_resources_too(world: Any, api: Any) -> None:
     async with acting(world.server):
         await Custom(api).declare(definition({'type': 'object', 'properties': {'size': {'type': 'integer'}}}))
     body = policy('object.spec.size > 1', 'object.spec.seize > 1')
@@ -125,7 +125,9 @@ async def test_custom_resources_have_types_too(world: Any, api: Any) -> None:
     ('request.nme == ""', "undefined field 'nme'"), ('variables.x', "undeclared reference to 'variables'"),
     ('params == null', "undeclared reference to 'params'"), ('namespaceObject.metadata.uid', "undefined field 'uid'"),
 ])  # fmt: skip
-async def test_what_is_wrong_whatever_is_judged_is_refused_with_the_policy(api: Any, text: str, why: str) -> None:
+async def test_an_expression_that_is_wrong_for_every_kind_makes_the_policy_invalid(
+    api: Any, text: str, why: str
+) -> None:
     refused = await api.post(GROUP, policy(text))
     assert refused.status == 422
     assert 'compilation failed: ERROR: <input>:1:' in refused.json['message']

@@ -96,7 +96,9 @@ async def test_a_validating_webhook_sees_the_write_and_refuses_it(api: Any, auth
     assert hook.seen[-1]['oldObject']['metadata']['name'] == 'c'
 
 
-async def test_mutating_webhooks_run_in_order_and_again_when_needed(api: Any, authority: Any, hook: Hook) -> None:
+async def test_mutating_webhooks_run_in_order_and_are_reinvoked_when_needed(
+    api: Any, authority: Any, hook: Hook
+) -> None:
     def answer(request: dict[str, Any]) -> dict[str, Any]:
         data = request['object']['data']
         if 'first' in data and 'second' in data:
@@ -113,7 +115,7 @@ async def test_mutating_webhooks_run_in_order_and_again_when_needed(api: Any, au
 
 
 @pytest.mark.parametrize(('policy', 'status'), [('Fail', 500), ('Ignore', 201)])
-async def test_a_webhook_that_is_down_refuses_or_not(
+async def test_the_failure_policy_decides_a_write_when_the_webhook_is_down(
     api: Any, authority: Any, hook: Hook, policy: str, status: int
 ) -> None:
     dead = configuration(authority, 1, failurePolicy=policy)
@@ -124,7 +126,7 @@ async def test_a_webhook_that_is_down_refuses_or_not(
         assert 'failed calling webhook "w.example.com": failed to call webhook: Post "https://' in made.json['message']
 
 
-async def test_a_webhook_that_hangs_is_given_up_in_time(api: Any, authority: Any, hook: Hook) -> None:
+async def test_a_call_to_a_webhook_that_hangs_times_out(api: Any, authority: Any, hook: Hook) -> None:
     hook.hold = asyncio.Event()
     await install(api, 'validating', configuration(authority, hook.port, timeoutSeconds=1))
     refused = await api.post(f'{CORE}/configmaps', configmap())
@@ -168,7 +170,7 @@ async def test_a_webhook_whose_rule_names_another_version_sees_and_changes_that_
     assert [hook.seen[-1][o]['spec']['targetCPUUtilizationPercentage'] for o in ('object', 'oldObject')] == [70, 70]
 
 
-async def test_a_webhook_gets_the_version_of_the_request_if_its_rules_name_that_and_exact_ones_only_then(
+async def test_a_webhook_gets_the_requests_version_if_a_rule_names_it_and_match_policy_exact_skips_other_versions(
     api: Any, authority: Any, hook: Hook
 ) -> None:
     await install(api, 'validating', configuration(authority, hook.port, 'exact',
@@ -183,9 +185,7 @@ async def test_a_webhook_gets_the_version_of_the_request_if_its_rules_name_that_
     assert request['oldObject']['spec']['targetCPUUtilizationPercentage'] == 50
 
 
-async def test_an_event_of_the_newer_group_is_told_to_a_webhook_for_the_older(
-    api: Any, authority: Any, hook: Hook
-) -> None:
+async def test_an_events_k8s_io_write_reaches_a_webhook_for_core_events(api: Any, authority: Any, hook: Hook) -> None:
     await install(api, 'validating', configuration(authority, hook.port, rules=[{**RULE, 'resources': ['events']}]))
     about = {'kind': 'Pod', 'name': 'p', 'namespace': 'default'}
     body = {
@@ -199,14 +199,16 @@ async def test_an_event_of_the_newer_group_is_told_to_a_webhook_for_the_older(
     assert (request['object']['involvedObject'], request['object']['message']) == (about, 'n')
 
 
-async def test_a_foreign_certificate_is_not_believed(api: Any, authority: Any, hook: Hook) -> None:
+async def test_a_webhook_certificate_from_another_ca_is_rejected(api: Any, authority: Any, hook: Hook) -> None:
     body = configuration(authority, hook.port)
     body['webhooks'][0]['clientConfig']['url'] = f'https://127.0.0.2:{hook.port}/'
     await install(api, 'validating', body)
     assert (await api.post(f'{CORE}/configmaps', configmap())).status == 500
 
 
-async def test_selectors_and_match_conditions_choose(api: Any, authority: Any, hook: Hook) -> None:
+async def test_selectors_and_match_conditions_decide_which_writes_reach_a_webhook(
+    api: Any, authority: Any, hook: Hook
+) -> None:
     hook.answer = lambda _: {'allowed': False}
     condition = {'name': 'x', 'expression': "object != null && object.data['k'] == 'bad'"}
     more = {
@@ -223,7 +225,7 @@ async def test_selectors_and_match_conditions_choose(api: Any, authority: Any, h
     assert (await api.post(f'{CORE}/configmaps', bad)).status == 201
 
 
-async def test_configurations_themselves_are_never_judged_and_bad_conditions_refused(
+async def test_webhook_configurations_bypass_webhooks_and_bad_match_conditions_are_refused(
     api: Any, authority: Any, hook: Hook
 ) -> None:
     hook.answer = lambda _: {'allowed': False}
@@ -323,7 +325,7 @@ async def test_an_expression_that_fails_follows_the_failure_policy(api: Any) -> 
     ({'reason': 'Conflict', 'code': 409}, (409, 'Conflict', ': Conflict')),
     ({'message': 'no', 'details': {'name': 'x'}}, (400, None, ': no')),
 ])  # fmt: skip
-async def test_a_denial_is_told_as_the_webhook_says_it(
+async def test_a_denial_reaches_the_client_as_the_webhook_worded_it(
     api: Any, authority: Any, hook: Hook, told: Any, expected: tuple[int, Any, str]
 ) -> None:
     status, reason, message = expected
@@ -349,7 +351,7 @@ def raw(patch: Any, **more: Any) -> dict[str, Any]:
     (raw(b'[{"op": "replace", "path": "", "value": []}]'), 500, 'cannot be applied'),
     (raw(b'[{"op": "add", "path": "/data/n", "value": 7}]'), 500, 'cannot be applied'),
 ])  # fmt: skip
-async def test_a_bad_answer_is_a_failure_and_a_bad_patch_an_error_that_nobody_may_pass_over(
+async def test_a_bad_webhook_answer_follows_the_failure_policy_but_a_bad_patch_always_fails(
     api: Any, authority: Any, hook: Hook, row: tuple[Any, int, str]
 ) -> None:
     answer, fails, why = row
@@ -364,7 +366,7 @@ async def test_a_bad_answer_is_a_failure_and_a_bad_patch_an_error_that_nobody_ma
     assert (await api.post(f'{CORE}/configmaps', configmap())).status == fails
 
 
-async def test_a_webhook_of_v1beta1_gets_and_gives_that_version(api: Any, authority: Any, hook: Hook) -> None:
+async def test_a_v1beta1_webhook_exchanges_v1beta1_reviews(api: Any, authority: Any, hook: Hook) -> None:
     answer = patch({'op': 'add', 'path': '/data/x', 'value': 'y'})
     del answer['patchType']
     hook.answer = lambda _: {**answer, 'uid': ''}
@@ -389,7 +391,7 @@ EVERYTHING = {'operations': ['*'], 'apiGroups': ['*'], 'apiVersions': ['*'], 're
 POD = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
 
 
-async def test_a_subresource_shows_the_body_of_the_request_and_not_the_object(
+async def test_a_webhook_on_a_subresource_sees_the_request_body_instead_of_the_object(
     api: Any, authority: Any, hook: Hook
 ) -> None:
     apps = '/apis/apps/v1/namespaces/default/deployments'
@@ -426,7 +428,7 @@ async def test_a_subresource_shows_the_body_of_the_request_and_not_the_object(
     ('pods/p/proxy/a/b', 'PodProxyOptions', {'path': '/a/b'}),
     ('services/s/proxy/', 'ServiceProxyOptions', {}),
 ])  # fmt: skip
-async def test_a_connection_shows_its_options_and_warnings_reach_the_client(
+async def test_a_webhook_sees_the_options_of_a_connect_request_and_its_warnings_reach_the_client(
     api: Any, authority: Any, hook: Hook, row: tuple[str, str, Any]
 ) -> None:
     path, kind, options = row
@@ -475,7 +477,7 @@ async def allow_eve(api: Any) -> None:
     await api.get(f'{rbac}/rolebindings')
 
 
-async def test_a_policy_asks_what_the_requester_may_do(world: Any, api: Any) -> None:
+async def test_a_policy_can_ask_the_authorizer_about_the_requester(world: Any, api: Any) -> None:
     await allow_eve(api)
     eve = await world.user('eve')
     rules = [{'expression': f'variables.v{n} == {str(v).lower()}'} for n, (_, v) in enumerate(AUTHORIZER)]
@@ -496,7 +498,9 @@ async def test_match_conditions_ask_the_authorizer_too(world: Any, api: Any, aut
     assert (await api.post(f'{CORE}/configmaps', configmap('b'))).status == 201
 
 
-async def test_what_webhooks_did_is_in_the_audit_log(serve: Any, authority: Any, hook: Hook, tmp_path: Any) -> None:
+async def test_webhook_calls_are_recorded_in_the_audit_log(
+    serve: Any, authority: Any, hook: Hook, tmp_path: Any
+) -> None:
     log, rules = tmp_path / 'audit.log', tmp_path / 'policy.yaml'
     rules.write_text('rules: [{level: Request, resources: [{resources: [configmaps]}]}, {level: Metadata}]')
     hook.answer = lambda _: patch({'op': 'add', 'path': '/metadata/labels', 'value': {'a': 'b'}})
@@ -518,7 +522,7 @@ async def test_what_webhooks_did_is_in_the_audit_log(serve: Any, authority: Any,
     assert f'patch.webhook.admission.k8s.io/{place}' not in account
 
 
-async def test_what_a_policy_did_not_like_is_in_the_audit_log(serve: Any, tmp_path: Any) -> None:
+async def test_a_failed_policy_validation_is_recorded_in_the_audit_log(serve: Any, tmp_path: Any) -> None:
     log = tmp_path / 'audit.log'
     async with serve(audit_log_path=log) as world:
         api = await world.user('admin', 'system:masters')
@@ -531,7 +535,7 @@ async def test_what_a_policy_did_not_like_is_in_the_audit_log(serve: Any, tmp_pa
     }]  # fmt: skip
 
 
-async def test_what_is_empty_is_not_in_a_review(api: Any, hook: Hook, authority: Any) -> None:
+async def test_an_admission_review_omits_empty_fields(api: Any, hook: Hook, authority: Any) -> None:
     rule = {**RULE, 'apiGroups': ['apps'], 'resources': ['deployments', 'deployments/scale']}
     await install(api, 'validating', configuration(authority, hook.port, rules=[rule, RULE]))
     await api.post(f'{CORE}/configmaps', {'metadata': {'generateName': 'g-'}, 'data': {}})

@@ -153,7 +153,7 @@ async def test_every_group_served_here_has_a_local_apiservice(aggregated: Any) -
     assert 'service' not in items['v1.apps']['spec']
 
 
-async def test_a_certificate_that_is_not_the_services_is_refused(aggregated: Any, sample: Any) -> None:
+async def test_a_backend_certificate_for_another_service_is_refused(aggregated: Any, sample: Any) -> None:
     await available(aggregated, 'True')
     change = {'spec': {'insecureSkipTLSVerify': False, 'caBundle': sample.ca}}
     assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
@@ -164,14 +164,14 @@ async def test_a_certificate_that_is_not_the_services_is_refused(aggregated: Any
     assert f'aggregator_unavailable_apiservice_total{{{name},reason="FailedDiscoveryCheck"}} 1.0' in metrics
 
 
-async def test_aggregated_servers_can_read_whom_to_trust(aggregated: Any) -> None:
+async def test_the_authentication_config_map_for_aggregated_servers_is_published(aggregated: Any) -> None:
     await available(aggregated, 'True')
     found = await aggregated.get('/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication')
     assert found.json['data']['requestheader-username-headers'] == '["X-Remote-User"]'
     assert 'BEGIN CERTIFICATE' in found.json['data']['requestheader-client-ca-file']
 
 
-def test_only_the_proxy_says_who_the_caller_is() -> None:
+def test_a_client_cannot_forge_the_identity_headers_sent_to_an_aggregated_server() -> None:
     from multidict import CIMultiDict
 
     given = CIMultiDict(

@@ -28,7 +28,9 @@ rules:
 """
 
 
-async def test_requests_become_lines_by_policy_and_no_secret_is_in_them(serve: Any, tmp_path: Path) -> None:
+async def test_the_audit_policy_selects_the_logged_requests_and_no_line_holds_a_secret(
+    serve: Any, tmp_path: Path
+) -> None:
     policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
     policy.write_text(POLICY)
     async with serve(audit_policy_file=policy, audit_log_path=log) as world:
@@ -85,7 +87,7 @@ async def test_bodies_are_kept_as_the_level_says_without_managed_fields(serve: A
     assert (wrong['level'], 'requestObject' in wrong, 'responseObject' in wrong) == ('Request', True, False)
 
 
-async def test_a_body_of_any_shape_leaves_one_bounded_line(serve: Any, tmp_path: Path) -> None:
+async def test_a_body_of_any_shape_yields_one_audit_line_of_bounded_size(serve: Any, tmp_path: Path) -> None:
     policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
     policy.write_text(BODIES)
     deep = b'{"data":' + b'[' * 600 + b']' * 600 + b'}'
@@ -122,7 +124,7 @@ async def test_no_level_keeps_the_bodies_of_secrets_and_tokens(serve: Any, tmp_p
     assert {('secrets', 'Metadata'), ('tokenreviews', 'Metadata'), ('serviceaccounts', 'RequestResponse')} <= about
 
 
-async def test_every_stage_is_told_and_none_that_is_omitted(serve: Any, tmp_path: Path) -> None:
+async def test_every_audit_stage_is_logged_unless_it_is_omitted(serve: Any, tmp_path: Path) -> None:
     policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
     policy.write_text(
         'rules: [{level: Metadata, verbs: [watch]}, {level: Metadata, users: [eve], omitStages: [ResponseComplete]},'
@@ -146,7 +148,7 @@ async def test_every_stage_is_told_and_none_that_is_omitted(serve: Any, tmp_path
     assert len({e['auditID'] for e in told}) == 3
 
 
-async def test_what_authorization_and_admission_note_is_in_the_event(serve: Any, tmp_path: Path) -> None:
+async def test_annotations_of_authorization_and_admission_are_in_the_audit_event(serve: Any, tmp_path: Path) -> None:
     log = tmp_path / 'audit.log'
     async with serve(audit_log_path=log) as world:
         api, eve = await world.user('admin', 'system:masters'), await world.user('eve')
@@ -188,7 +190,7 @@ DEPLOYMENT = RequestInfo('/apis/apps/v1/x', 'get', {}, True, 'apps', 'v1', 'a', 
     ({'resources': [{'resources': ['pods/log'], 'resourceNames': ['m']}]}, []),
     ({'resources': [{'group': ''}], 'namespaces': ['b']}, []),
 ])  # fmt: skip
-def test_a_rule_is_about_the_requests_that_upstream_says(rule: Any, matched: list[RequestInfo]) -> None:
+def test_an_audit_rule_matches_the_same_requests_as_upstream(rule: Any, matched: list[RequestInfo]) -> None:
     policy = Policy(({'level': 'Request', **rule},))
     eve = User('eve', ('dev',))
     found = [i for i in (INFO, LIST, PATH, DEPLOYMENT) if policy.decide(i, eve).level != 'None']
@@ -206,14 +208,16 @@ def test_a_rule_is_about_the_requests_that_upstream_says(rule: Any, matched: lis
     ("rules: [{level: None, resources: [{group: '*'}]}]", 'rules[0].resources[0].group'),
     ("rules: [{level: None, resources: [{group: '', resourceNames: [a]}]}]", 'rules[0].resources[0].resourceNames'),
 ])  # fmt: skip
-def test_a_bad_policy_is_refused_by_the_field(tmp_path: Path, env: Any, text: str, why: str) -> None:
+def test_a_bad_audit_policy_is_refused_with_the_name_of_the_field(
+    tmp_path: Path, env: Any, text: str, why: str
+) -> None:
     file = tmp_path / 'policy.yaml'
     file.write_text(text)
     with pytest.raises(BadPolicy, match=re.escape(why)):
         Policy.load(file, env)
 
 
-def test_a_full_log_moves_on_and_as_many_are_kept_as_asked(tmp_path: Path, env: Any) -> None:
+def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: Path, env: Any) -> None:
     path = tmp_path / 'audit.log'
     log = AuditLog(EVERYTHING, path, env, Rotation(400, 2))
     for n in range(20):
@@ -226,7 +230,9 @@ def test_a_full_log_moves_on_and_as_many_are_kept_as_asked(tmp_path: Path, env: 
     assert kept == list(range(20 - len(kept), 20))
 
 
-def test_a_full_disk_tears_one_line_and_the_next_one_is_whole(tmp_path: Path, env: Any, monkeypatch: Any) -> None:
+def test_a_full_disk_tears_one_audit_line_and_the_next_line_is_whole(
+    tmp_path: Path, env: Any, monkeypatch: Any
+) -> None:
     path = tmp_path / 'audit.log'
     log = AuditLog(EVERYTHING, path, env, Rotation())
     log.write('ResponseComplete', {'n': 1})

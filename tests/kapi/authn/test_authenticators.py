@@ -1,4 +1,4 @@
-"""Who a request comes from, for every way of saying so, on a real TLS socket; and what is nobody's word."""
+"""Every authentication method on a real TLS socket, with the credentials that it must reject."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def who(client: Any, **headers: str) -> Obj | int:
 
 @contextlib.asynccontextmanager
 async def service(authority: Any, routes: dict[str, Callable[[Obj], Any]]) -> AsyncIterator[str]:
-    """An HTTPS service of somebody else: path → answer by body. Its base URL."""
+    """An external HTTPS service that answers each path from the request's body. Yields its base URL."""
 
     async def handle(request: web.Request) -> web.StreamResponse:
         found = routes[request.path](await request.json() if request.can_read_body else {})
@@ -96,7 +96,7 @@ class Provider:
         return jwt.encode({k: v for k, v in claims.items() if v is not None}, key or self.key, algorithm, headers=head)
 
 
-async def test_an_identity_provider_vouches_for_its_own_and_only_within_bounds(serve: Any, authority: Any):
+async def test_an_oidc_token_is_accepted_only_with_a_valid_signature_and_valid_claims(serve: Any, authority: Any):
     provider = Provider()
     async with service(authority, provider.routes()) as provider.url:
         settings = {
@@ -119,7 +119,7 @@ async def test_an_identity_provider_vouches_for_its_own_and_only_within_bounds(s
                 assert await who(nobody, **bearer(token)) == 401
 
 
-async def test_a_provider_without_a_prefix_cannot_make_anybody_of_the_system(serve: Any, authority: Any):
+async def test_an_oidc_provider_without_a_prefix_cannot_issue_system_identities(serve: Any, authority: Any):
     provider = Provider()
     async with service(authority, provider.routes()) as provider.url:
         settings = {
@@ -138,7 +138,7 @@ async def test_a_provider_without_a_prefix_cannot_make_anybody_of_the_system(ser
     ('sub', None, '{url}#jane'), ('email', None, 'j@example.com'), ('email', True, 'j@example.com'),
     ('email', False, None), ('email', 'yes', None),
 ])  # fmt: skip
-async def test_names_of_a_provider_carry_its_address_unless_they_are_addresses(
+async def test_oidc_user_names_get_the_issuer_as_prefix_unless_they_are_emails(
     serve: Any, authority: Any, claim: str, verified: Any, name: str | None
 ):
     provider = Provider()
@@ -155,7 +155,7 @@ async def test_names_of_a_provider_carry_its_address_unless_they_are_addresses(
             )
 
 
-async def test_only_the_algorithms_that_were_named_are_believed(serve: Any, authority: Any):
+async def test_only_the_configured_signing_algorithms_are_accepted(serve: Any, authority: Any):
     provider = Provider()
     async with service(authority, provider.routes()) as provider.url:
         settings = {'oidc_issuer_url': provider.url, 'oidc_client_id': 'kubeling',
@@ -170,12 +170,12 @@ async def test_only_the_algorithms_that_were_named_are_believed(serve: Any, auth
     ({'oidc_required_claim': ('hd',)}, 'oidc-required-claim: hd: claim=value expected'),
     ({'oidc_signing_algs': ('HS256',)}, 'oidc-signing-algs: HS256'),
 ])  # fmt: skip
-def test_settings_of_a_provider_that_make_no_sense_are_named(tmp_path: Path, flags: Any, why: str):
+def test_invalid_oidc_settings_are_named_in_the_error(tmp_path: Path, flags: Any, why: str):
     with pytest.raises(ValueError, match=why):
         ApiConfig(tls_cert=tmp_path, tls_key=tmp_path, client_ca=tmp_path, **flags)
 
 
-async def test_a_token_webhook_is_asked_and_its_answer_counts(serve: Any, authority: Any, tmp_path: Path):
+async def test_a_token_webhook_authenticates_a_token(serve: Any, authority: Any, tmp_path: Path):
     asked: list[str] = []
 
     def review(body: Obj) -> Obj:
@@ -204,7 +204,9 @@ async def test_a_token_webhook_is_asked_and_its_answer_counts(serve: Any, author
             assert not (await admin.post(path, {'spec': {'token': 'bad'}})).json['status'].get('authenticated')
 
 
-async def test_an_access_webhook_adds_to_roles_and_its_silence_adds_nothing(serve: Any, authority: Any, tmp_path: Path):
+async def test_an_authorization_webhook_adds_to_rbac_and_grants_nothing_when_it_is_down(
+    serve: Any, authority: Any, tmp_path: Path
+):
     asked: list[Obj] = []
 
     def review(body: Obj) -> Obj:
@@ -257,7 +259,9 @@ def join_token(**changes: str) -> Obj:
     ({}, True), ({'expiration': '2999-01-01T00:00:00Z'}, True), ({'auth-extra-groups': 'system:bootstrappers:x'}, True),
     ({'expiration': '2020-01-01T00:00:00Z'}, False), ({'usage-bootstrap-authentication': 'false'}, False),
 ])  # fmt: skip
-async def test_a_join_token_is_good_while_its_secret_says_so(world: Any, api: Any, changes: dict[str, str], good: bool):
+async def test_a_bootstrap_token_is_valid_only_while_its_secret_allows_it(
+    world: Any, api: Any, changes: dict[str, str], good: bool
+):
     assert (await api.post(SECRETS, join_token(**changes))).status == 201
     await api.get(SECRETS)
     nobody = await world.user()
@@ -275,7 +279,7 @@ async def test_a_join_token_is_good_while_its_secret_says_so(world: Any, api: An
     assert await who(nobody, **bearer(f'abcdef.{MARK}abcdef')) == 401
 
 
-async def test_a_front_proxy_speaks_for_others_and_nobody_else_does(serve: Any, authority: Any, tmp_path: Path):
+async def test_only_a_front_proxy_may_authenticate_users_by_headers(serve: Any, authority: Any, tmp_path: Path):
     proxies = Authority(tmp_path, Env.real(), common_name='front-proxy-ca')  # an authority of their own
     settings = {
         'requestheader_client_ca_file': tmp_path / 'ca.crt', 'requestheader_allowed_names': ('front-proxy',),
@@ -300,7 +304,7 @@ async def test_a_front_proxy_speaks_for_others_and_nobody_else_does(serve: Any, 
         assert (found['username'], found['groups']) == ('mallory', ['system:authenticated'])
 
 
-async def test_strangers_see_health_and_version_and_nothing_else(serve: Any):
+async def test_anonymous_users_get_only_health_and_version(serve: Any):
     for settings, elsewhere in (({}, 403), ({'anonymous_auth': False}, 401)):
         async with serve(**settings) as world:
             nobody = await world.user()
@@ -326,7 +330,7 @@ def may(resource: str, *names: str, group: str = '') -> Obj:
     return {'apiGroups': [group], 'resources': [resource], 'verbs': ['impersonate'], 'resourceNames': list(names)}
 
 
-async def test_every_part_of_another_identity_needs_its_own_permission(world: SimpleNamespace, api: Any):
+async def test_each_part_of_an_impersonated_identity_needs_its_own_permission(world: SimpleNamespace, api: Any):
     authentication = 'authentication.k8s.io'
     await grant(
         api, 'actor', may('users', 'bob'), may('groups', 'dev'), may('uids', 'u-1', group=authentication),
@@ -354,7 +358,9 @@ async def test_every_part_of_another_identity_needs_its_own_permission(world: Si
         assert await act(**headless) == 400, headless
 
 
-async def test_tokens_without_key_id_and_distributed_groups_of_an_issuer_with_a_slash(serve: Any, authority: Any):
+async def test_oidc_accepts_tokens_without_key_id_distributed_groups_and_an_issuer_with_a_slash(
+    serve: Any, authority: Any
+):
     provider, stranger = Provider(), ec.generate_private_key(ec.SECP256R1())
     sources = {
         '/good': lambda _: provider.token(groups=['far']),

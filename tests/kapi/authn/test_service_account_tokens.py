@@ -1,4 +1,4 @@
-"""Service account tokens: who gets which, and every way in which one is no good."""
+"""Service account tokens: how they are issued, and every way in which one is invalid."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def review(api: Any, token: str, *audiences: str) -> Any:
     return (await api.post('/apis/authentication.k8s.io/v1/tokenreviews', {'spec': spec})).json
 
 
-async def test_a_requested_token_speaks_for_its_account(world: Any, api: Any, account: Any) -> None:
+async def test_a_requested_token_authenticates_as_its_service_account(world: Any, api: Any, account: Any) -> None:
     made = await ask(api)
     assert made.status == 201, made.text
     assert made.json['spec'] == {'audiences': [ISSUER], 'expirationSeconds': 3600, 'boundObjectRef': None}
@@ -62,7 +62,7 @@ async def test_a_token_shorter_than_ten_minutes_is_not_given(api: Any, account: 
     assert 'may not specify a duration less than 10 minutes' in made.json['message']
 
 
-async def test_a_pods_token_names_it_and_dies_with_it(world: Any, api: Any, account: Any) -> None:
+async def test_a_pod_bound_token_names_the_pod_and_ends_with_it(world: Any, api: Any, account: Any) -> None:
     spec = {
         'serviceAccountName': 'app',
         'containers': [{'name': 'c', 'image': 'i'}],
@@ -82,14 +82,14 @@ async def test_a_pods_token_names_it_and_dies_with_it(world: Any, api: Any, acco
     assert 'pod p of the token has been deleted' in answer['status']['error']
 
 
-async def test_a_pod_of_another_account_is_no_ground_for_a_token(api: Any, account: Any) -> None:
+async def test_a_token_cannot_be_bound_to_a_pod_of_another_service_account(api: Any, account: Any) -> None:
     await api.post(f'{CORE}/pods', {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}})
     made = await ask(api, boundObjectRef={'apiVersion': 'v1', 'kind': 'Pod', 'name': 'p'})
     assert made.status == 400
     assert 'different serviceaccount' in made.json['message']
 
 
-async def test_a_secrets_token_dies_with_the_secret(world: Any, api: Any, account: Any) -> None:
+async def test_a_secret_bound_token_ends_with_the_secret(world: Any, api: Any, account: Any) -> None:
     await api.post(f'{CORE}/secrets', {'metadata': {'name': 's'}})
     token = (await ask(api, boundObjectRef={'apiVersion': 'v1', 'kind': 'Secret', 'name': 's'})).json['status']['token']
     assert (await whoami(world, token)).status == 201
@@ -97,7 +97,9 @@ async def test_a_secrets_token_dies_with_the_secret(world: Any, api: Any, accoun
     assert (await whoami(world, token)).status == 401
 
 
-async def test_a_deleted_account_is_nobody_even_when_its_name_is_used_again(world: Any, api: Any, account: Any) -> None:
+async def test_the_token_of_a_deleted_account_stays_invalid_when_the_name_is_reused(
+    world: Any, api: Any, account: Any
+) -> None:
     token = (await ask(api)).json['status']['token']
     await api.delete(ACCOUNT)
     assert (await whoami(world, token)).status == 401
@@ -105,7 +107,9 @@ async def test_a_deleted_account_is_nobody_even_when_its_name_is_used_again(worl
     assert (await whoami(world, token)).status == 401
 
 
-async def test_a_token_for_others_opens_nothing_here_but_reviews_well(world: Any, api: Any, account: Any) -> None:
+async def test_a_token_for_another_audience_gets_401_but_passes_a_review_for_that_audience(
+    world: Any, api: Any, account: Any
+) -> None:
     token = (await ask(api, audiences=['vault'])).json['status']['token']
     assert (await whoami(world, token)).status == 401
     answer = await review(api, token, 'vault', 'elsewhere')
@@ -129,7 +133,7 @@ def signed(world: Any, claims: dict[str, Any]) -> str:
     return jwt.encode(claims, own.signing, algorithm='ES256', headers={'kid': own.signer.id})
 
 
-async def test_what_the_cluster_signed_itself_is_believed(world: Any, account: Any) -> None:
+async def test_a_token_signed_with_the_clusters_key_is_accepted(world: Any, account: Any) -> None:
     assert (await whoami(world, signed(world, forged(world, account)))).status == 201
 
 
@@ -141,7 +145,7 @@ async def test_what_the_cluster_signed_itself_is_believed(world: Any, account: A
         {'sub': 'system:serviceaccount:kube-system:admin'}, {'kubernetes.io': {}},
     ],
 )  # fmt: skip
-async def test_expired_future_foreign_and_twisted_claims_are_401(world: Any, account: Any, change: Any) -> None:
+async def test_expired_future_foreign_and_malformed_claims_get_401(world: Any, account: Any, change: Any) -> None:
     assert (await whoami(world, signed(world, forged(world, account, **change)))).status == 401
 
 
@@ -167,7 +171,7 @@ async def test_wrong_keys_and_algorithms_are_401(world: Any, account: Any) -> No
     {'jku': 'https://elsewhere/keys'}, {'x5u': 'https://elsewhere/chain'}, {'jwk': ...}, {'kid': '../../dev/null'},
     {'kid': 'nobody'}, {'kid': ''}, {'crit': ['x'], 'x': 1},
 ])  # fmt: skip
-async def test_a_token_does_not_say_by_which_key_it_is_judged(world: Any, account: Any, header: Any) -> None:
+async def test_a_tokens_header_cannot_choose_the_key_that_verifies_it(world: Any, account: Any, header: Any) -> None:
     claims, own = forged(world, account), world.server.tokens.keys
     other = keys.new_key()
     if 'jwk' in header:
@@ -190,14 +194,14 @@ async def legacy_token(api: Any) -> str:
     return base64.b64decode((await api.patch(f'{CORE}/secrets/old', change)).json['data']['token']).decode()
 
 
-async def test_an_old_style_secret_gets_a_token_that_dies_with_it(world: Any, api: Any, account: Any) -> None:
+async def test_a_legacy_token_secret_gets_a_token_that_ends_with_it(world: Any, api: Any, account: Any) -> None:
     token = await legacy_token(api)
     assert (await whoami(world, token)).json['status']['userInfo']['username'].endswith(':app')
     await api.delete(f'{CORE}/secrets/old')
     assert (await whoami(world, token)).status == 401
 
 
-async def test_the_day_on_which_a_secrets_token_was_used_is_noted_and_an_invalid_one_is_refused(
+async def test_a_legacy_tokens_last_use_is_recorded_and_an_invalidated_one_is_refused(
     world: Any, api: Any, account: Any
 ) -> None:
     token = await legacy_token(api)
@@ -247,7 +251,7 @@ async def test_pods_carry_the_token_unless_pod_or_account_says_no(api: Any, acco
     assert await mounts('d', serviceAccountName='app', automountServiceAccountToken=True) == [path]
 
 
-async def test_a_new_key_signs_without_a_restart_and_the_old_ones_tokens_end_with_their_key(serve: Any, tmp_path: Any):
+async def test_a_new_signing_key_works_without_a_restart_and_old_tokens_end_with_their_key(serve: Any, tmp_path: Any):
     file = tmp_path / 'sa.key'
     old, new = (key_pem(keys.new_key()) for _ in range(2))
     file.write_bytes(old)

@@ -40,7 +40,7 @@ async def nodes(world: Any, api: Any) -> Any:
     return agents
 
 
-async def test_a_node_reads_what_its_pods_name_and_nothing_else(nodes: Any) -> None:
+async def test_a_node_reads_only_the_objects_that_its_pods_refer_to(nodes: Any) -> None:
     one, two = nodes
     assert (await one.get(f'{CORE}/secrets/sa')).status == 200
     assert (await one.get(f'{CORE}/configmaps/ca')).status == 200
@@ -56,7 +56,7 @@ async def test_a_node_reads_what_its_pods_name_and_nothing_else(nodes: Any) -> N
     assert (await one.put(f'{CORE}/secrets/sa', {'metadata': {'name': 'sa'}})).status == 403
 
 
-async def test_the_permission_ends_with_the_pod(nodes: Any, api: Any) -> None:
+async def test_a_nodes_access_to_an_object_ends_with_the_pod_that_refers_to_it(nodes: Any, api: Any) -> None:
     one, _ = nodes
     assert (await one.get(f'{CORE}/secrets/sa')).status == 200
     await api.delete(f'{CORE}/pods/a?gracePeriodSeconds=0')
@@ -79,7 +79,7 @@ async def test_pods_of_other_nodes_are_neither_listed_nor_read_nor_written(nodes
     assert (await one.post(f'{CORE}/pods', pod('c', 'n1'))).status == 403
 
 
-async def test_tokens_are_given_for_own_pods_only(nodes: Any, api: Any) -> None:
+async def test_a_node_gets_tokens_only_for_its_own_pods(nodes: Any, api: Any) -> None:
     one, two = nodes
     made = (await api.get(f'{CORE}/pods/a')).json
     ref = {'apiVersion': 'v1', 'kind': 'Pod', 'name': 'a', 'uid': made['metadata']['uid']}
@@ -95,9 +95,7 @@ async def test_tokens_are_given_for_own_pods_only(nodes: Any, api: Any) -> None:
     assert (await one.post(f'{CORE}/serviceaccounts/other/token', {'spec': {'boundObjectRef': ref}})).status == 403
 
 
-async def test_a_node_gets_tokens_only_for_audiences_that_the_pod_wants_or_somebody_granted(
-    nodes: Any, api: Any
-) -> None:
+async def test_a_node_gets_tokens_only_for_audiences_that_the_pod_requests_or_rbac_grants(nodes: Any, api: Any) -> None:
     one, _ = nodes
     driver = {'metadata': {'name': 'd.example.com'}, 'spec': {'tokenRequests': [{'audience': 'storage'}]}}
     assert (await api.post('/apis/storage.k8s.io/v1/csidrivers', driver)).status == 201
@@ -139,13 +137,13 @@ async def test_a_node_gets_tokens_only_for_audiences_that_the_pod_wants_or_someb
         ({'metadata': {'annotations': {'a': 'b'}}}, 200),
     ],
 )
-async def test_of_its_own_node_an_agent_writes_only_what_it_may(nodes: Any, patch: Any, status: int) -> None:
+async def test_an_agent_changes_only_the_permitted_parts_of_its_node(nodes: Any, patch: Any, status: int) -> None:
     one, two = nodes
     assert (await one.patch('/api/v1/nodes/n1', patch)).status == status
     assert (await two.patch('/api/v1/nodes/n1', patch)).status == 403
 
 
-async def test_leases_are_the_nodes_own(nodes: Any) -> None:
+async def test_a_node_writes_only_its_own_lease(nodes: Any) -> None:
     one, _ = nodes
     leases = '/apis/coordination.k8s.io/v1/namespaces/{}/leases'
     assert (await one.post(leases.format('kube-node-lease'), {'metadata': {'name': 'n1'}, 'spec': {}})).status == 201
@@ -172,7 +170,9 @@ async def test_leases_are_the_nodes_own(nodes: Any) -> None:
     ({'spec': {'volumes': [{'name': 'v', 'cephfs': {'monitors': ['m'], 'secretRef': {'name': 'sb'}}}]}}, 'secrets'),
     ({'spec': {'volumes': [{'name': 'v', 'azureFile': {'secretName': 'sb', 'shareName': 's'}}]}}, 'secrets'),
 ])  # fmt: skip
-async def test_a_pod_of_a_nodes_own_making_names_nothing_but_the_node(nodes: Any, change: Any, why: str) -> None:
+async def test_a_mirror_pod_must_belong_to_its_node_and_refer_to_nothing_else(
+    nodes: Any, change: Any, why: str
+) -> None:
     one, _ = nodes
     uid = (await one.get('/api/v1/nodes/n1')).json['metadata']['uid']
     owner = {'apiVersion': 'v1', 'kind': 'Node', 'name': 'n1', 'uid': uid, 'controller': True}

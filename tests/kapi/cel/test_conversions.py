@@ -29,7 +29,7 @@ def value(expression: str, **variables: object) -> object:
         ("duration('-1.5s')", '-1.5s'), ("duration('100us')", '0.0001s'), ("duration('0s')", '0s'),
     ],
 )  # fmt: skip
-def test_a_value_becomes_the_text_that_cel_go_makes_of_it(expression, text):
+def test_a_value_converts_to_the_same_string_as_in_cel_go(expression, text):
     assert value(f'string({expression})') == text
     assert value(f"'%s'.format([{expression}])") == text
 
@@ -52,7 +52,7 @@ def test_a_value_becomes_the_text_that_cel_go_makes_of_it(expression, text):
         ("['string(1)'].map(string, string + string(string.size()))", ['string(1)9']),
     ],
 )  # fmt: skip
-def test_conversions_of_times_and_formats(expression, expected):
+def test_timestamps_and_format_strings_convert_correctly(expression, expected):
     assert value(expression) == expected
 
 
@@ -65,10 +65,10 @@ def test_conversions_of_times_and_formats(expression, expected):
         ('timestamp(true)', 'no such overload'), ('duration(true)', 'no such overload'),
     ],
 )  # fmt: skip
-def test_what_cannot_be_converted_is_an_error_that_says_so(expression, why):
+def test_an_impossible_conversion_fails_with_a_clear_error(expression, why):
     with pytest.raises(EvalError, match=why):
         value(expression)
 
 
-def test_a_variable_may_be_called_like_a_conversion():
+def test_a_variable_may_have_the_name_of_a_conversion_function():
     assert value("string == 'a' && string(1) == '1' && {'string': 2}.string == 2", string='a') is True

@@ -63,7 +63,7 @@ math.greatest(1, 2) == 2 && math.bitNot(0) == -1 && math.round(-0.5) == -1.0 && 
 
 
 @pytest.mark.parametrize('source', TRUE)
-def test_holds(source):
+def test_an_expression_type_checks_and_evaluates_to_true(source):
     assert check(source, {'o': DYN}, STORED).type.name == 'bool'
     assert Budget().evaluate(source, NAMES) is True
 
@@ -75,7 +75,7 @@ def test_holds(source):
     ('duration(o.a.b)', 'type conversion error'),
     ("int('1_0')", 'type conversion error'), ("duration('2000000h') + duration('2000000h')", 'overflow'),
 ])  # fmt: skip
-def test_fails(source, why):
+def test_an_expression_fails_at_run_time_with_the_expected_error(source, why):
     with pytest.raises(EvalError, match=why):
         Budget().evaluate(source, NAMES)
 
@@ -88,7 +88,7 @@ def test_fails(source, why):
     ("'a' != null", 'no matching overload'), ('[1].join()', 'no matching overload'),
     ('[1]' + '.map(x, {x: x})' * 30, 'more than 1000 parts'), ('o' + '.a' * 4000, 'recursion limit'),
 ])  # fmt: skip
-def test_does_not_compile(source, why):
+def test_an_invalid_expression_fails_to_compile_with_the_expected_error(source, why):
     with pytest.raises(CompileError, match=why):
         check(source, {'o': DYN}, NEW)
 
@@ -102,13 +102,13 @@ def test_does_not_compile(source, why):
     ("'%d'.format(['a'])", 'decimal clause'), ("''.format([1])", 'too many arguments'), ('Object{}', 'undeclared'),
     ("jsonpatch.escapeKey('a')", 'undeclared reference'), ("quantity('1').sign()", 'no matching overload'),
 ])  # fmt: skip
-def test_only_a_stored_expression_may_go_beyond_upstream(source, why):
+def test_only_a_stored_expression_may_use_features_that_upstream_lacks(source, why):
     check(source, {'o': DYN}, STORED)
     with pytest.raises(CompileError, match=why):
         check(source, {'o': DYN}, NEW)
 
 
-def test_a_library_is_accepted_from_the_release_after_its_first():
+def test_a_library_is_accepted_one_release_after_its_introduction():
     assert check("isSemver('1.2.3')", {}, for_new_expressions(34)).type.name == 'bool'
     with pytest.raises(CompileError, match="undeclared reference to 'all'"):
         check('[1].all(i, n, true)', {}, for_new_expressions(32))
@@ -148,7 +148,7 @@ def test_an_expensive_expression_is_stopped(source):
         Budget().evaluate(source, {})
 
 
-def test_no_function_fails_with_an_error_of_python():
+def test_no_cel_function_leaks_a_python_exception():
     samples = Budget().evaluate(
         """[0, -1, 9223372036854775807, 1u, 1e308, 0.0 / 0.0, true, null, '', '%s%f(', '25:00', b'\\xff', [],
         [1e308, 1e308], {'a': 1}, duration('1s'), timestamp('9999-12-31T23:59:59Z'), optional.none(), quantity('9E'),

@@ -109,7 +109,7 @@ async def test_should_be_able_to_convert_a_non_homogeneous_list_of_crs(custom: A
     assert webhook.asked == [1, 1]
 
 
-async def test_a_list_is_converted_in_one_call_and_kept(custom: Any, define: Any, webhook: Any) -> None:
+async def test_a_list_is_converted_in_one_webhook_call_and_cached(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
     for i in range(5):
         await custom.api.post(V1, custom.obj(f'x{i}', hostPort=f'h{i}:1'))
@@ -131,7 +131,9 @@ async def test_a_watch_and_a_field_selector_see_the_converted_object(custom: Any
         assert (await event())['type'] == 'DELETED'
 
 
-async def test_who_applies_in_another_version_is_not_in_conflict_with_itself(custom: Any, define: Any) -> None:
+async def test_a_manager_that_applies_in_another_version_does_not_conflict_with_itself(
+    custom: Any, define: Any
+) -> None:
     await custom.declare(two_versions(define()))
     old = {**custom.obj('x'), 'spec': {'a': '1', 'gone': '1'}}
     new = {**old, 'apiVersion': 'stable.example.com/v2', 'spec': {'a': '2'}}

@@ -128,13 +128,13 @@ CASES = [
 
 
 @pytest.mark.parametrize(('schema', 'rule', 'without', 'most', 'within'), CASES)
-def test_a_rule_costs_what_upstream_reckons(schema, rule, without, most, within):
+def test_a_rules_estimated_cost_equals_upstreams(schema, rule, without, most, within):
     free = estimate(rule, decl_of(schema(None)))
     assert free == without if without is not None else free > 10_000_000
     assert estimate(rule, decl_of(schema(most))) == within
 
 
-def test_what_a_conversion_makes_has_no_known_size():
+def test_the_result_of_a_conversion_has_no_known_size():
     """So a message put together from numbers is refused, and one that is formatted is not."""
     limits = {'type': 'object', 'properties': {'min': {'type': 'integer'}, 'max': {'type': 'integer'}}}
     joined = "'min (' + string(self.min) + ') is over max (' + string(self.max) + ')'"
@@ -157,7 +157,7 @@ def cases_of(length: int, most: int | None) -> dict[str, Any]:
     return object_of(cases=array(element)(most))
 
 
-def test_a_rule_that_costs_too_much_is_refused_by_its_place_and_factor():
+def test_a_rule_that_costs_too_much_is_refused_with_its_path_and_the_excess_factor():
     at = 'spec.validation.openAPIV3Schema.properties[cases].items.x-kubernetes-validations[0].rule'
     assert complaints(cases_of(4096, 20)) == [(at, 'Forbidden: estimated rule cost exceeds budget by factor of 5.4x')]
     assert complaints(cases_of(512, 20)) == []
@@ -165,7 +165,7 @@ def test_a_rule_that_costs_too_much_is_refused_by_its_place_and_factor():
     assert (at, 'Forbidden: estimated rule cost exceeds budget by factor of more than 100x') in unlimited
 
 
-def test_rules_that_are_cheap_alone_can_be_too_dear_together():
+def test_rules_that_are_cheap_alone_can_be_too_expensive_together():
     one = {'rule': 'self.all(x, x == 0.0)'}
     props = object_of(a={**array('number')(None), 'x-kubernetes-validations': [one] * 16})
     *named, last = complaints(props)
@@ -175,7 +175,7 @@ def test_rules_that_are_cheap_alone_can_be_too_dear_together():
     assert last == ('spec.validation.openAPIV3Schema', f'Forbidden: {what} exceeds budget by factor of 1.006633x')
 
 
-def test_a_message_that_may_be_endless_is_refused():
+def test_a_message_expression_of_unbounded_size_is_refused():
     props = object_of(spec={**object_of(n={'type': 'integer'}), 'x-kubernetes-validations': [
         {'rule': 'self.n > 1', 'messageExpression': "'it is ' + string(self.n)"}]})  # fmt: skip
     at = 'spec.validation.openAPIV3Schema.properties[spec].x-kubernetes-validations[0].messageExpression'
@@ -183,7 +183,7 @@ def test_a_message_that_may_be_endless_is_refused():
     assert complaints(props)[0] == (at, text)
 
 
-def test_a_schema_that_is_stored_already_may_stay_as_dear_as_it_is():
+def test_a_stored_schema_may_keep_a_cost_above_the_limit():
     def definition(schema: dict[str, Any]) -> dict[str, Any]:
         version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': schema}}
         named = {'plural': 'things', 'singular': 'thing', 'kind': 'Thing', 'listKind': 'ThingList'}
@@ -202,7 +202,7 @@ def test_an_optional_and_a_field_of_a_map_have_no_known_size(rule):
     assert estimate(rule, decl_of(object_of(s=text(9), m=mapping(text(9))(9)))) > ENDLESS // 11
 
 
-def test_long_chains_of_truths_and_signs_are_fine():
+def test_long_chains_of_boolean_and_unary_operators_are_estimated():
     decl = decl_of(object_of(n={'type': 'integer'}))
     one = estimate('self.n > 1', decl)
     assert estimate(' && '.join(['self.n > 1'] * 900), decl) == 900 * one

@@ -44,7 +44,7 @@ async def test_creating_and_deleting_custom_resource_definition_objects_works(cu
     assert (await custom.api.get(custom.path)).json['items'] == []
 
 
-async def test_a_custom_resource_must_say_what_it_is(custom: Any, define: Any) -> None:
+async def test_a_custom_resource_must_state_its_kind_and_version(custom: Any, define: Any) -> None:
     await custom.declare(define())
     body = {'metadata': {'name': 'x'}}
     nameless = await custom.api.post(custom.path, body)
@@ -199,7 +199,7 @@ async def test_should_detect_unknown_metadata_fields_in_both_the_root_and_embedd
     assert kept == {**inner, 'metadata': {'name': 'n'}}
 
 
-async def test_values_are_refused_in_upstreams_words(custom: Any, define: Any) -> None:
+async def test_invalid_values_are_refused_with_upstreams_messages(custom: Any, define: Any) -> None:
     schema = fields(
         size={'type': 'integer', 'minimum': 1, 'maximum': 5}, color={'type': 'string', 'enum': ['red', 'blue']},
         name={'type': 'string', 'pattern': '^a+$', 'maxLength': 3},
@@ -231,7 +231,7 @@ async def test_values_are_refused_in_upstreams_words(custom: Any, define: Any) -
     assert missing == [{'reason': 'FieldValueRequired', 'message': 'Required value', 'field': 'spec.size'}]
 
 
-async def test_a_put_needs_the_version_and_generation_counts_the_spec(custom: Any, define: Any) -> None:
+async def test_a_put_needs_the_resource_version_and_spec_changes_raise_the_generation(custom: Any, define: Any) -> None:
     await custom.declare(define(subresources={'status': {}}))
     made = (await custom.create({'a': 1}, status={'s': 1})).json
     assert 'status' not in made
@@ -261,7 +261,7 @@ async def test_a_strategic_merge_patch_is_refused_and_apply_merges_keyed_lists(c
     assert (refused.status, refused.json['details']['causes'][0]['message']) == (422, 'Duplicate value: {"name":"a"}')
 
 
-async def test_columns_scale_and_warnings_of_a_deprecated_version(custom: Any, define: Any) -> None:
+async def test_a_custom_resource_gets_its_columns_scale_and_deprecation_warnings(custom: Any, define: Any) -> None:
     path = '.status.conditions[?(@.type=="Ready")].status'
     columns = [{'name': 'Replicas', 'type': 'integer', 'jsonPath': '.spec.replicas'},
                {'name': 'Ready', 'type': 'string', 'jsonPath': path}]  # fmt: skip
@@ -306,7 +306,7 @@ async def test_names_that_are_taken_are_not_accepted(custom: Any, define: Any) -
     assert (await custom.api.get('/apis/stable.example.com/v1/tabs')).status == 404
 
 
-async def test_a_definition_that_goes_waits_for_custom_resources_with_finalizers(custom: Any, define: Any) -> None:
+async def test_a_deleted_definition_waits_for_custom_resources_with_finalizers(custom: Any, define: Any) -> None:
     await custom.declare(define())
     body = custom.obj('x', {})
     body['metadata']['finalizers'] = ['example.com/wait']
@@ -340,7 +340,7 @@ async def test_openapi_follows_the_definitions(custom: Any, define: Any) -> None
     assert 'apis/stable.example.com/v2' not in index
 
 
-async def test_custom_resources_outlive_the_api_server(serve: Any, crd_tools: Any, env: Any) -> None:
+async def test_custom_resources_survive_a_restart_of_the_api_server(serve: Any, crd_tools: Any, env: Any) -> None:
     storage = open_storage('memory://', env)
     async with serve(storage) as first, crd_tools.acting(first.server):
         custom = crd_tools.Custom(await first.user('admin', 'system:masters'))
@@ -380,7 +380,7 @@ async def test_kopfs_example_definition_works(custom: Any) -> None:
     assert touched.status == 200
 
 
-async def test_a_schema_of_certificate_size_is_taken_and_published(custom: Any, define: Any) -> None:
+async def test_a_large_and_deep_schema_is_accepted_and_published(custom: Any, define: Any) -> None:
     def deep(levels: int) -> dict[str, Any]:
         if not levels:
             return {'type': 'string', 'description': 'A leaf with some words about it. ' * 4, 'maxLength': 253}
@@ -399,7 +399,7 @@ async def test_a_schema_of_certificate_size_is_taken_and_published(custom: Any, 
     assert 'com.example.stable.v1.CronTab' in document['components']['schemas']
 
 
-async def test_finalizers_without_a_domain_are_warned_of_once(custom: Any, define: Any) -> None:
+async def test_finalizers_without_a_domain_get_a_warning_only_once(custom: Any, define: Any) -> None:
     await custom.declare(define())
     obj = custom.obj()
     obj['metadata']['finalizers'] = ['plain', 'a.b', 'a.b/c']

@@ -36,7 +36,7 @@ def kubectl(request: pytest.FixtureRequest, kubeconfig: Path, tmp_path: Path) ->
     return run
 
 
-def test_the_life_of_a_custom_resource(kubectl: Any, define: Any) -> None:
+def test_kubectl_manages_a_custom_resource_from_creation_to_deletion(kubectl: Any, define: Any) -> None:
     spec = {'type': 'object', 'properties': {
         'cronSpec': {'type': 'string', 'description': 'When to run.'}, 'replicas': {'type': 'integer', 'default': 1},
     }, 'x-kubernetes-validations': [{'rule': 'self.replicas < 100', 'message': 'too many'}]}  # fmt: skip

@@ -50,14 +50,14 @@ def test_a_pattern_is_read_as_go_reads_it(pattern: str, text: str, fits: bool) -
         ('(a', 'missing closing ): `(a`'),
     ],
 )
-def test_what_go_cannot_read_is_refused_in_its_words(pattern: str, why: str) -> None:
+def test_a_pattern_that_go_cannot_parse_is_refused_with_gos_message(pattern: str, why: str) -> None:
     (found,) = check_schema(field(type='string', pattern=pattern), 'schema')
     assert found.field == 'schema.properties[x].pattern'
     assert found.message.endswith(f"must be a valid regular expression, but isn't: error parsing regexp: {why}")
     assert broken({'type': 'string', 'pattern': pattern}, 'anything') == [], 'an older release may have stored it'
 
 
-def test_a_pattern_below_a_junctor_and_beside_a_format_counts() -> None:
+def test_a_pattern_is_checked_inside_a_schema_combinator_and_beside_a_format() -> None:
     schema = {'type': 'string', 'pattern': '^1', 'format': 'ipv4', 'anyOf': [{'pattern': '9$'}, {'pattern': '8$'}]}
     assert broken(schema, '10.0.0.9') == []
     assert len(broken(schema, '20.0.0.9')) == 1
@@ -69,6 +69,6 @@ def test_all_matches_are_found_from_left_to_right() -> None:
     assert list(patterns.find_all('é+', 'aééabé')) == ['éé', 'é']
 
 
-def test_a_type_may_stand_beside_int_or_string() -> None:
+def test_a_schema_may_declare_a_type_together_with_int_or_string() -> None:
     schema = {'anyOf': [{'type': 'integer'}, {'type': 'string'}], 'x-kubernetes-int-or-string': True, 'type': 'string'}
     assert list(check_schema(field(**schema), 'schema')) == []

@@ -34,7 +34,7 @@ def ruled(rule: str, **extra: Any) -> dict[str, Any]:
     return fields(spec={**spec, RULES: [{'rule': rule, **extra}]})
 
 
-def test_a_rule_compares_fields_and_names_the_place() -> None:
+def test_a_rule_compares_fields_and_its_error_names_the_path() -> None:
     props = ruled('self.min <= self.max', message='min is too big')
     assert judged(props, {'spec': {'min': 1, 'max': 2}}) == []
     assert judged(props, {'spec': {'min': 3, 'max': 2}}) == [('spec', 'Invalid value: "object": min is too big')]
@@ -46,19 +46,19 @@ def test_message_expression_reason_and_field_path_shape_the_refusal() -> None:
     assert judged(props, {'spec': {'min': 3, 'max': 2}}) == [('spec.min', 'Forbidden: min is 3')]
 
 
-def test_a_transition_rule_waits_for_an_old_value() -> None:
+def test_a_transition_rule_runs_only_when_there_is_an_old_value() -> None:
     props = ruled('self.name == oldSelf.name', message='name is immutable')
     assert judged(props, {'spec': {'name': 'b'}}) == []
     assert len(judged(props, {'spec': {'name': 'b'}}, {'spec': {'name': 'a'}})) == 1
 
 
-def test_an_optional_old_value_can_be_asked_for() -> None:
+def test_optional_old_self_gives_a_rule_the_old_value_as_an_optional() -> None:
     props = ruled('!oldSelf.hasValue() || oldSelf.value().name == self.name', optionalOldSelf=True)
     assert judged(props, {'spec': {'name': 'b'}}) == []
     assert len(judged(props, {'spec': {'name': 'b'}}, {'spec': {'name': 'a'}})) == 1
 
 
-def test_an_optional_old_value_is_for_rules_that_ask_for_it() -> None:
+def test_optional_old_self_is_refused_on_a_rule_that_does_not_use_old_self() -> None:
     props = ruled('self.min > 1', optionalOldSelf=True)
     assert [(b.field, b.message) for b in check_schema(props, 'schema')] == [(
         'schema.properties[spec].x-kubernetes-validations[0].optionalOldSelf',
@@ -92,11 +92,11 @@ def test_a_rule_that_would_take_too_long_is_not_run(monkeypatch: pytest.MonkeyPa
         ("string(has(self.name)) + string(1) == 'true1'", True),
     ],
 )
-def test_the_functions_that_kubernetes_adds(rule: str, holds: bool) -> None:
+def test_rules_can_call_the_functions_that_kubernetes_adds(rule: str, holds: bool) -> None:
     assert (judged(ruled(rule), {'spec': {'name': '2Gi', 'items': [1, 2, 3]}}) == []) is holds
 
 
-def test_types_follow_the_schema() -> None:
+def test_the_types_of_values_in_rules_follow_the_schema() -> None:
     props = {**fields(ratio={'type': 'number'}, at={'type': 'string', 'format': 'date-time'},
                       **{'a-b': INT, 'namespace': STR}),
              RULES: [{'rule': "self.ratio < 1.5 && self.at < timestamp('2027-01-01T00:00:00Z')"},
@@ -137,7 +137,7 @@ def test_a_rule_is_accepted_and_sees_the_value_as_upstream_does(schema: Any, val
         ('frobnicate(self.min)', "compilation failed: ERROR: <input>:1:11: undeclared reference to 'frobnicate'"),
     ],
 )
-def test_a_rule_that_cannot_hold_is_refused_with_its_definition(rule: str, text: str) -> None:
+def test_an_invalid_rule_makes_its_definition_invalid(rule: str, text: str) -> None:
     [found] = check_schema(ruled(rule), '')
     assert text in found.message
 
@@ -180,19 +180,19 @@ def test_the_usual_mistakes_in_a_schema_are_named(props: dict[str, Any], expecte
     assert expected in [f'{b.field}: {b.message}' for b in check_schema(props, 'x')]
 
 
-def test_a_proper_schema_has_nothing_to_name() -> None:
+def test_a_valid_schema_has_no_errors() -> None:
     port = {'x-kubernetes-int-or-string': True, 'anyOf': [{'type': 'integer'}, {'type': 'string'}]}
     assert list(check_schema(fields(a=port, b={**fields(c=INT), 'oneOf': [{'required': ['c']}]}), 'x')) == []
 
 
-def test_an_unchanged_value_that_became_wrong_is_forgiven_and_a_changed_one_is_not() -> None:
+def test_ratcheting_tolerates_an_invalid_value_only_while_it_is_unchanged() -> None:
     judge = Values(fields(spec=fields(a={'type': 'string', 'maxLength': 1}, b=INT)))
     old = {'spec': {'a': 'long', 'b': 1}}
     assert list(judge.validate({'spec': {'a': 'long', 'b': 2}}, old)) == []
     assert len(list(judge.validate({'spec': {'a': 'longer', 'b': 2}}, old))) == 1
 
 
-def test_defaults_fill_nested_objects_and_nulls_make_room_for_them() -> None:
+def test_defaults_fill_nested_objects_and_replace_nulls() -> None:
     inner = {**fields(c={'type': 'integer', 'default': 3}), 'default': {}}
     schema = Structural(
         fields(a=inner, n={'type': 'string', 'nullable': True}, m={'type': 'integer', 'default': 1}), 'v1', 'K'
@@ -214,7 +214,7 @@ SCHEMA = fields(
 
 
 @given(VALUES)
-def test_pruning_and_defaulting_are_idempotent_and_the_fast_judge_agrees_with_the_slow(value: Any) -> None:
+def test_pruning_and_defaulting_are_idempotent_and_both_validators_agree(value: Any) -> None:
     obj = {'a': value, 'b': value, 'c': value, 'd': value}
     schema = Structural(SCHEMA, 'v1', 'K')
     schema.prune(obj)

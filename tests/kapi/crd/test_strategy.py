@@ -43,7 +43,7 @@ def definition_errors(new: Obj, old: Obj | None = None) -> list[str]:
 
 
 @pytest.mark.parametrize('name', ['My_Thing', 'a b:c', 'a' * 254])
-def test_the_name_of_a_new_object_is_a_subdomain_and_a_stored_one_stays(name: str) -> None:
+def test_a_new_object_needs_a_subdomain_name_and_a_stored_name_stays_valid(name: str) -> None:
     version, named = served(fields()), thing({}, name=name)
     assert (refused(version, named), refused(version, named, named)) == (['metadata.name'], [])
 
@@ -85,7 +85,7 @@ def test_a_rule_that_an_unchanged_value_breaks_is_a_warning() -> None:
     ({'type': 'object', 'additionalProperties': True}, {'a': 1, 'b': {'c': 1}}, "{'a': 1, 'b': {}}"),
     ({'type': 'array', 'items': fields(), 'x-kubernetes-preserve-unknown-fields': True}, [{'a': 1}], "[{'a': 1}]"),
 ])  # fmt: skip
-def test_nulls_and_unknown_fields_go_as_upstream(schema: Obj, sent: Any, kept: str) -> None:
+def test_nulls_and_unknown_fields_are_pruned_as_upstream(schema: Obj, sent: Any, kept: str) -> None:
     assert repr(served(schema).schema.conform(thing(sent), 'Ignore')[0]['spec']) == kept
 
 
@@ -114,7 +114,7 @@ def test_a_format_is_checked_as_upstream(word: str, good: str, bad: str) -> None
     ({'root': {**fields(), 'definitions': {'a': {'id': 'a'}}}}, ['.definitions[a].id', '.definitions']),
     ({'deprecationWarning': 'old'}, ['spec.versions[0].deprecationWarning']),
 ])  # fmt: skip
-def test_what_stands_beside_the_schema_is_checked_too(more: Obj, where: list[str]) -> None:
+def test_the_fields_of_a_definition_outside_its_schema_are_validated_too(more: Obj, where: list[str]) -> None:
     assert definition_errors(definition(**more)) == where
 
 
@@ -127,7 +127,7 @@ def test_a_stored_rule_survives_an_update_that_moves_it_and_a_new_one_is_refused
     assert definition_errors(with_rules(stored), with_rules('true')) == [f'.properties[spec].{RULES}[0].rule']
 
 
-def test_a_definition_with_a_placeholder_for_its_authority_is_not_established(env: Env) -> None:
+def test_a_definition_with_a_placeholder_ca_bundle_is_not_established(env: Env) -> None:
     crd = definition()
     crd['spec']['conversion'] = {'strategy': 'Webhook', 'webhook': {'clientConfig': {'caBundle': 'Cg=='}}}
     accept(crd, (), env.clock.wall(), establish=True)
@@ -147,6 +147,6 @@ def test_a_deprecated_version_names_its_successor() -> None:
     assert [version.kind.deprecation for version in build(crd, Renaming())] == [wanted, '']
 
 
-def test_the_table_of_definitions_shows_a_time(env: Env) -> None:
+def test_the_table_of_definitions_shows_the_creation_time(env: Env) -> None:
     created = '2026-01-01T00:00:00Z'
     assert cells(KIND, thing({}, creationTimestamp=created), env.clock.wall()) == ['a', created]

@@ -18,7 +18,7 @@ async def test_ratcheting_does_not_admit_a_value_of_another_type(custom, define,
     assert (await api.put(f'{custom.path}/x', stored | {'spec': {'n': invalid}})).status == 422
 
 
-async def test_the_generation_counts_another_type_but_not_another_spelling(custom, define, api):
+async def test_a_change_of_type_raises_the_generation_but_1_for_1_point_0_does_not(custom, define, api):
     await custom.declare(define())
     stored = (await custom.create({'a': 1.0, 'b': 1})).json
     for spec, generation in (({'b': 1, 'a': 1}, 1), ({'b': 1, 'a': True}, 2)):

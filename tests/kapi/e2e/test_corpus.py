@@ -57,7 +57,7 @@ def corpus(*paths: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-def test_definitions_and_accounts_come_first_whatever_the_order(tmp_path: Path) -> None:
+def test_definitions_and_service_accounts_are_applied_first_whatever_the_file_order(tmp_path: Path) -> None:
     (tmp_path / 'good.yaml').write_text(GOOD)
     done = corpus(tmp_path)
     assert (done.returncode, done.stdout) == (0, ''), done.stderr

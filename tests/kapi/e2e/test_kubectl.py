@@ -52,7 +52,7 @@ def kubectl(request: pytest.FixtureRequest, kubeconfig: Path, tmp_path: Path) ->
     return run
 
 
-def test_apply_twice_change_and_delete(kubectl: Callable[..., str]) -> None:
+def test_kubectl_applies_twice_changes_and_deletes(kubectl: Callable[..., str]) -> None:
     first = MANIFEST.replace('IMAGE', 'nginx:1')
     assert 'deployment.apps/web created' in kubectl('apply', '-f', '-', stdin=first)
     assert 'deployment.apps/web unchanged' in kubectl('apply', '-f', '-', stdin=first)
@@ -64,7 +64,7 @@ def test_apply_twice_change_and_delete(kubectl: Callable[..., str]) -> None:
     assert 'deployment.apps "web" deleted' in kubectl('delete', '-f', '-', stdin=changed)
 
 
-def test_create_scale_set_and_rollout(kubectl: Callable[..., str]) -> None:
+def test_kubectl_creates_scales_sets_and_rolls_out(kubectl: Callable[..., str]) -> None:
     kubectl('create', 'deployment', 'd', '--image=nginx')
     assert 'scaled' in kubectl('scale', 'deploy/d', '--replicas=3')
     assert 'scaled' in kubectl('scale', 'deploy/d', '--replicas=4', '--current-replicas=3')
@@ -77,7 +77,7 @@ def test_create_scale_set_and_rollout(kubectl: Callable[..., str]) -> None:
     assert 'd' in kubectl('get', 'svc', '-o', 'name')
 
 
-def test_create_label_annotate_patch_and_delete(kubectl: Callable[..., str]) -> None:
+def test_kubectl_creates_labels_annotates_patches_and_deletes(kubectl: Callable[..., str]) -> None:
     kubectl('create', 'configmap', 'c', '--from-literal=a=b')
     kubectl('create', 'secret', 'generic', 's', f'--from-literal=p={hushed("q")}')
     kubectl('create', 'serviceaccount', 'sa')
@@ -91,7 +91,7 @@ def test_create_label_annotate_patch_and_delete(kubectl: Callable[..., str]) -> 
     assert 'NotFound' in kubectl('get', 'cm', 'c', fails=True)
 
 
-def test_run_describe_wait_and_delete_a_pod(kubectl: Callable[..., str]) -> None:
+def test_kubectl_runs_describes_waits_for_and_deletes_a_pod(kubectl: Callable[..., str]) -> None:
     kubectl('run', 'p', '--image=busybox', '--', 'sleep', '1')
     assert 'Pending' in kubectl('get', 'pod', 'p')
     assert 'busybox' in kubectl('describe', 'pod', 'p')
@@ -99,14 +99,14 @@ def test_run_describe_wait_and_delete_a_pod(kubectl: Callable[..., str]) -> None
     assert 'deleted' in kubectl('delete', 'pod', 'p', '--now')
 
 
-def test_discovery_and_explain(kubectl: Callable[..., str]) -> None:
+def test_kubectl_discovers_and_explains_resources(kubectl: Callable[..., str]) -> None:
     assert 'deployments' in kubectl('api-resources')
     assert 'apps/v1' in kubectl('api-versions')
     assert 'containers' in kubectl('explain', 'pod.spec')
     assert 'v1.33' in kubectl('version')
 
 
-def test_mistakes_are_told_in_kubectls_words(kubectl: Callable[..., str]) -> None:
+def test_kubectl_reports_mistakes_in_its_usual_words(kubectl: Callable[..., str]) -> None:
     broken = MANIFEST.replace('replicas: 2', 'replicas: "x"')
     assert 'cannot unmarshal string' in kubectl('create', '-f', '-', stdin=broken, fails=True)
     unknown = MANIFEST.replace('replicas: 2', 'replikas: 2')

@@ -1,4 +1,4 @@
-"""Seats that are lent: demand over time, and shares that keep their bounds and add up."""
+"""Seat borrowing: demand over time, and shares that keep their bounds and add up."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Clock:
         return self.now
 
 
-def test_demand_is_weighed_by_time_and_decays_slowly() -> None:
+def test_seat_demand_is_weighted_by_time_and_decays_slowly() -> None:
     clock = Clock()
     demand = Demand(clock)
     demand.note(10)
@@ -35,7 +35,7 @@ def test_demand_is_weighed_by_time_and_decays_slowly() -> None:
     assert demand.smoothed == pytest.approx(SMOOTHING * envelope)
 
 
-def test_what_is_still_wanted_counts_for_the_next_period() -> None:
+def test_seat_demand_that_continues_counts_for_the_next_period() -> None:
     clock = Clock()
     demand = Demand(clock)
     demand.note(7)
@@ -46,7 +46,7 @@ def test_what_is_still_wanted_counts_for_the_next_period() -> None:
     assert (demand.high, demand.average) == (7, 7.0)
 
 
-def test_an_idle_level_lends_to_a_busy_one_and_no_more_than_it_may() -> None:
+def test_an_idle_level_lends_seats_to_a_busy_one_up_to_its_limit() -> None:
     busy, idle = Claim(50, 100, 100), Claim(30, 100, 30)
     seats, _ = share_out(100, [busy, idle])
     assert seats == [pytest.approx(70, abs=1), pytest.approx(30, abs=1)]
@@ -61,7 +61,7 @@ claims = st.builds(
 
 
 @given(st.lists(claims, min_size=1, max_size=8), st.floats(0, 1))
-def test_shares_add_up_keep_their_bounds_and_are_in_proportion(levels: list[Claim], at: float) -> None:
+def test_seat_shares_add_up_stay_within_bounds_and_are_proportional(levels: list[Claim], at: float) -> None:
     least, most = sum(c.lower for c in levels), sum(c.upper for c in levels)
     total = round(least + (most - least) * at)
     seats, fraction = share_out(total, levels)

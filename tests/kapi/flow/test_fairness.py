@@ -1,4 +1,4 @@
-"""Fairness: floods wait for themselves, others pass; and where which request belongs."""
+"""Fairness: a flood delays only itself, and each request reaches its priority level."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from kapi.flow.turns import (
 
 
 class Told:
-    """How many watchers were told."""
+    """A count of the watchers that were notified."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -92,7 +92,7 @@ async def test_a_quiet_flow_is_next_when_a_seat_is_free(turns: LoopBudget) -> No
     assert (lv.waiting, lv.waiting_seats) == (0, 0)
 
 
-async def test_a_newcomer_need_not_wait_for_a_flood_that_waits_for_its_turns(turns: LoopBudget) -> None:
+async def test_a_new_flow_does_not_wait_behind_a_queued_flood(turns: LoopBudget) -> None:
     low, high = (level(turns, 1_000, name=n) for n in ('low', 'high'))
     flood = [asyncio.ensure_future(enter(low, 'flood')) for _ in range(200)]
     await asyncio.sleep(0)
@@ -103,7 +103,7 @@ async def test_a_newcomer_need_not_wait_for_a_flood_that_waits_for_its_turns(tur
     assert (low.busy, low.waiting, high.busy, high.waiting) == (201, 0, 1, 0)
 
 
-async def test_a_flood_begins_one_request_a_turn_and_is_no_newcomer(turns: LoopBudget) -> None:
+async def test_a_flood_starts_one_request_per_turn_and_does_not_count_as_a_new_flow(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     flood = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(50)]
     for turn in range(1, 20):
@@ -114,7 +114,7 @@ async def test_a_flood_begins_one_request_a_turn_and_is_no_newcomer(turns: LoopB
     await cancel(*flood)
 
 
-async def test_many_flows_share_a_turn_as_one_does(turns: LoopBudget) -> None:
+async def test_many_flows_together_start_no_more_than_two_requests_per_turn(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     crowd = [asyncio.ensure_future(enter(lv, f'user-{n}')) for n in range(300)]
     for turn in range(1, 30):
@@ -123,7 +123,7 @@ async def test_many_flows_share_a_turn_as_one_does(turns: LoopBudget) -> None:
     await cancel(*crowd)
 
 
-async def test_when_many_watchers_are_told_more_requests_share_the_turn() -> None:
+async def test_a_turn_that_notifies_many_watchers_starts_more_requests() -> None:
     told = Told()
     turns = LoopBudget(told)
     lv = level(turns, 1_000)
@@ -139,7 +139,7 @@ async def test_when_many_watchers_are_told_more_requests_share_the_turn() -> Non
     turns.deadlines.close()
 
 
-async def test_a_flow_that_is_alone_begins_more_a_turn_until_another_comes(turns: LoopBudget) -> None:
+async def test_a_lone_flow_starts_more_requests_per_turn_until_another_flow_arrives(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     for _ in range(COMPANY_TURNS + 1):
         turns.note_request('flood')
@@ -163,7 +163,7 @@ async def test_a_flow_that_is_alone_begins_more_a_turn_until_another_comes(turns
     await cancel(refused, *flood)
 
 
-async def test_refusals_take_turns_with_those_who_are_served(turns: LoopBudget) -> None:
+async def test_refusals_and_served_requests_share_turns_evenly(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     served = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(60)]
     refused = [asyncio.ensure_future(turns.refusals.turn()) for _ in range(60)]
@@ -177,7 +177,7 @@ async def test_refusals_take_turns_with_those_who_are_served(turns: LoopBudget) 
     await asyncio.gather(*served, *refused)
 
 
-async def test_what_wants_one_place_again_and_again_is_no_newcomer_each_time(turns: LoopBudget) -> None:
+async def test_a_queue_that_keeps_returning_does_not_get_newcomer_priority_each_time(turns: LoopBudget) -> None:
     crowd = [asyncio.ensure_future(turns.refusals.turn()) for _ in range(60)]
     arrived = 0
 
@@ -195,7 +195,7 @@ async def test_what_wants_one_place_again_and_again_is_no_newcomer_each_time(tur
     await cancel(arriving, *crowd)
 
 
-async def test_a_turn_is_not_kept_by_those_who_gave_up_or_have_no_seat(turns: LoopBudget) -> None:
+async def test_cancelled_and_seatless_requests_do_not_hold_up_a_turn(turns: LoopBudget) -> None:
     full, free = (level(turns, seats, queues=1, name=n) for n, seats in (('full', 1), ('free', 100)))
     await enter(full, 'a')
     stuck = [asyncio.ensure_future(enter(full, 'a')) for _ in range(5)]
@@ -225,7 +225,7 @@ async def test_full_queues_refuse_and_no_seat_is_ever_lost(turns: LoopBudget) ->
     assert (lv.busy, lv.executing, lv.waiting, lv.waiting_seats) == (0, 0, 0, 0)
 
 
-async def test_a_wide_request_takes_its_seats_and_lets_as_many_turns_pass(turns: LoopBudget) -> None:
+async def test_a_wide_request_takes_several_seats_and_its_flow_skips_as_many_turns(turns: LoopBudget) -> None:
     lv = level(turns, 10_000)
     lv.width_max = 10
     order: list[str] = []
@@ -242,7 +242,7 @@ async def test_a_wide_request_takes_its_seats_and_lets_as_many_turns_pass(turns:
     assert lv.busy == 10 * 10 + 100
 
 
-async def test_a_wide_request_at_the_head_is_not_passed_by_narrow_ones_for_ever(turns: LoopBudget) -> None:
+async def test_narrow_requests_do_not_starve_a_wide_one_at_the_head_of_the_queue(turns: LoopBudget) -> None:
     lv = level(turns, 4, queues=1)
     lv.width_max = 4
     await enter(lv, 'a')
@@ -256,7 +256,7 @@ async def test_a_wide_request_at_the_head_is_not_passed_by_narrow_ones_for_ever(
     await asyncio.gather(*narrow)
 
 
-def test_newcomers_are_served_first_and_only_once() -> None:
+def test_new_flows_are_served_first_but_only_once() -> None:
     line: Round[str] = Round()
     line.join('a')
     line.served('a')
@@ -270,7 +270,7 @@ def test_newcomers_are_served_first_and_only_once() -> None:
     assert not line
 
 
-def test_hands_differ_and_stay() -> None:
+def test_shuffle_sharding_deals_each_flow_its_own_stable_hand_of_queues() -> None:
     assert dealt('a', 64, 6) == dealt('a', 64, 6)
     assert len(set(dealt('a', 64, 6))) == 6
     assert dealt('a', 64, 6) != dealt('b', 64, 6)
@@ -283,7 +283,7 @@ def test_hands_differ_and_stay() -> None:
     assert all(800 <= first[queue] <= 1_200 for queue in range(9))
 
 
-async def test_defaults_are_objects_and_answers_name_them(world: Any, api: Any) -> None:
+async def test_default_flow_schemas_and_levels_exist_and_response_headers_name_them(world: Any, api: Any) -> None:
     group = '/apis/flowcontrol.apiserver.k8s.io/v1'
     schemas = {o['metadata']['name']: o for o in (await api.get(f'{group}/flowschemas')).json['items']}
     levels = {o['metadata']['name']: o for o in (await api.get(f'{group}/prioritylevelconfigurations')).json['items']}
@@ -294,7 +294,7 @@ async def test_defaults_are_objects_and_answers_name_them(world: Any, api: Any) 
     assert answer.headers['X-Kubernetes-PF-PriorityLevel-UID'] == levels['global-default']['metadata']['uid']
 
 
-async def test_a_full_level_refuses_only_its_own(world: Any, api: Any) -> None:
+async def test_a_full_priority_level_refuses_only_its_own_requests(world: Any, api: Any) -> None:
     group = '/apis/flowcontrol.apiserver.k8s.io/v1'
     spec = {'type': 'Limited', 'limited': {'nominalConcurrencyShares': 0, 'limitResponse': {'type': 'Reject'}}}
     await api.put(

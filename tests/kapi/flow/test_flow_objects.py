@@ -1,4 +1,4 @@
-"""The cluster's flow schemas and levels: kept where they are ours, told of when they lead nowhere; dumps."""
+"""The default FlowSchemas and priority levels, the Dangling condition, seats, and the debug dumps."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ async def shares(api: Any, name: str, count: int, mark: str | None) -> None:
     assert (await api.patch(f'{LEVELS}/{name}', change)).status == 200
 
 
-async def test_suggested_objects_are_ours_until_an_administrator_says_otherwise(world: Any, api: Any) -> None:
+async def test_suggested_flow_objects_are_reset_unless_an_administrator_has_taken_them_over(
+    world: Any, api: Any
+) -> None:
     await shares(api, 'workload-low', 1, 'true')
     await shares(api, 'workload-high', 2, 'false')
     await shares(api, 'system', 3, None)  # changed by somebody, and nobody says whose it is
@@ -51,7 +53,7 @@ async def test_suggested_objects_are_ours_until_an_administrator_says_otherwise(
     assert 'service-accounts' in await by_name(api, SCHEMAS)
 
 
-async def test_what_an_exempt_level_lends_is_for_the_administrator_to_say(world: Any, api: Any) -> None:
+async def test_an_administrators_lending_settings_on_the_exempt_level_are_kept(world: Any, api: Any) -> None:
     lent = {'nominalConcurrencyShares': 10, 'lendablePercent': 50}
     await api.patch(f'{LEVELS}/exempt', {'spec': {'exempt': lent}})
     await bootstrap.ensure_flows(world.server.own)
@@ -66,7 +68,7 @@ def schema(name: str, level: str) -> dict[str, Any]:
     return {'metadata': {'name': name}, 'spec': spec}
 
 
-async def test_a_schema_whose_level_does_not_exist_says_so_and_matches_nothing(world: Any, api: Any) -> None:
+async def test_a_flow_schema_without_its_level_is_marked_dangling_and_matches_nothing(world: Any, api: Any) -> None:
     loop = tasks.start_detached('keeper', flows.report_dangling(world.server.own))
     try:
         async with asyncio.timeout(20), api.watch(f'{SCHEMAS}?watch=true&resourceVersion=0') as event:
@@ -94,7 +96,7 @@ async def test_a_schema_whose_level_does_not_exist_says_so_and_matches_nothing(w
         await tasks.stop(loop)
 
 
-async def test_seats_that_nobody_uses_are_lent_to_a_level_that_wants_more(serve: Any) -> None:
+async def test_unused_seats_are_lent_to_a_level_that_wants_more(serve: Any) -> None:
     async with serve(max_requests_inflight=200, max_mutating_requests_inflight=100) as world:
         fair = world.server.fairness
         fair.refresh()
@@ -130,7 +132,7 @@ async def test_lists_of_many_objects_take_several_seats(world: Any, api: Any) ->
     assert fair.levels['global-default'].busy == 0
 
 
-async def test_a_watch_holds_its_seat_until_it_has_begun(world: Any, api: Any) -> None:
+async def test_a_watch_holds_its_seat_until_it_has_started(world: Any, api: Any) -> None:
     world.server.fairness.refresh()
     level = world.server.fairness.levels['global-default']
     role = {'metadata': {'name': 'all'}, 'subjects': [{'kind': 'User', 'name': 'bob', 'apiGroup': GROUP_RBAC}],
@@ -150,7 +152,7 @@ async def test_a_watch_holds_its_seat_until_it_has_begun(world: Any, api: Any) -
 GROUP_RBAC = 'rbac.authorization.k8s.io'
 
 
-async def test_dumps_show_levels_queues_and_those_who_wait(world: Any, api: Any) -> None:
+async def test_debug_dumps_show_levels_queues_and_waiting_requests(world: Any, api: Any) -> None:
     fair = world.server.fairness
     fair.refresh()
     level = fair.levels['global-default']
@@ -180,8 +182,8 @@ async def test_dumps_show_levels_queues_and_those_who_wait(world: Any, api: Any)
     assert (await asking).status in {200, 403}
 
 
-async def test_those_who_are_refused_wait_for_their_turn(world: Any, api: Any) -> None:
-    """A place in a turn is what a flood of bad credentials must not have more of than others."""
+async def test_refusals_wait_for_a_place_in_a_turn(world: Any, api: Any) -> None:
+    """A flood of bad credentials must not get more places in a turn than other clients."""
     turns = world.server.fairness.turns
     asked = 0
     turn = turns.refusals.turn
@@ -201,7 +203,7 @@ async def test_those_who_are_refused_wait_for_their_turn(world: Any, api: Any) -
     assert asked == CONCURRENT, 'who was let in has had the turn'
 
 
-async def test_of_health_checks_by_anybody_few_are_read_at_once_and_all_are_answered(world: Any) -> None:
+async def test_anonymous_health_checks_are_read_under_the_limit_of_their_flow_and_all_answered(world: Any) -> None:
     seen: list[str] = []
     reads = world.server.fairness.turns.reads
     may = reads.may

@@ -36,7 +36,7 @@ def limited(**fields: Any) -> dict[str, Any]:
     ({'type': 'Exempt', 'exempt': {'lendablePercent': -1}}, 'spec.exempt.lendablePercent', 'must be between'),
     ({'type': 'Limited'}, 'spec.limited', 'must not be empty'),
 ])  # fmt: skip
-async def test_a_level_that_makes_no_sense_is_refused_by_field(
+async def test_an_invalid_priority_level_is_refused_with_the_field(
     api: Any, spec: dict[str, Any], field: str, said: str
 ) -> None:
     refused = await api.post(LEVELS, {'metadata': {'name': 'bad'}, 'spec': spec})
@@ -81,7 +81,7 @@ def without(whole: dict[str, Any], field: str) -> dict[str, Any]:
     (rule(BOB, resourceRules=[without(PODS, 'namespaces')]), 'resourceRules[0].namespaces', 'at least one namespace'),
     (rule(BOB, nonResourceRules=[{**PATHS, 'nonResourceURLs': []}]), 'nonResourceRules[0].nonResourceURLs', 'at least'),
 ])  # fmt: skip
-async def test_a_schema_that_can_match_nobody_is_refused_by_field(
+async def test_a_flow_schema_that_cannot_match_is_refused_with_the_field(
     api: Any, broken: dict[str, Any], field: str, said: str
 ) -> None:
     spec = {'priorityLevelConfiguration': {'name': 'exempt'}, 'matchingPrecedence': 50, 'rules': [broken]}
@@ -92,7 +92,7 @@ async def test_a_schema_that_can_match_nobody_is_refused_by_field(
     assert said in causes[at]
 
 
-async def test_nobody_goes_before_the_exempt_schema(api: Any) -> None:
+async def test_only_the_exempt_schema_may_have_matching_precedence_one(api: Any) -> None:
     spec = {'priorityLevelConfiguration': {'name': 'exempt'}, 'matchingPrecedence': 1, 'rules': [rule(BOB)]}
     refused = await api.post(SCHEMAS, {'metadata': {'name': 'first'}, 'spec': spec})
     assert "only the schema named 'exempt' may have matchingPrecedence 1" in refused.json['message']

@@ -21,17 +21,17 @@ PODS = '/api/v1/namespaces/default/pods'
     ('?watch=true', 10_000, 1), ('?watch=true&sendInitialEvents=true', 250, 3),
     ('/x', 10_000, 1), ('/x?watch=1&sendInitialEvents=true', 10_000, 1),
 ])  # fmt: skip
-def test_a_list_is_as_wide_as_the_objects_it_looks_at(query: str, stored: int, wide: int) -> None:
+def test_the_seats_of_a_list_grow_with_the_objects_that_it_reads(query: str, stored: int, wide: int) -> None:
     assert width(requestinfo.of('GET', PODS + query), stored, WIDTH_MAX) == wide
 
 
 @pytest.mark.parametrize(('nominal', 'hand', 'most'), [(245, 6, 10), (49, 6, 8), (10, 6, 1), (0, 6, 1), (60, 0, 9)])
-def test_no_request_fills_its_level(nominal: int, hand: int, most: int) -> None:
+def test_no_request_takes_all_seats_of_its_level(nominal: int, hand: int, most: int) -> None:
     assert width_max(nominal, hand) == most
 
 
 @pytest.mark.parametrize('subject', [{}, {'kind': 'User'}, {'kind': 'Group', 'group': {}}, {'kind': 'ServiceAccount'}])
-def test_a_subject_that_lacks_what_its_kind_needs_is_nobody(subject: dict[str, object]) -> None:
+def test_a_subject_without_the_fields_of_its_kind_matches_no_user(subject: dict[str, object]) -> None:
     path = {'verbs': ['*'], 'nonResourceURLs': ['*']}
     schema = {'spec': {'rules': [{'subjects': [subject], 'nonResourceRules': [path]}]}}
     assert not matches(schema, requestinfo.of('GET', '/apis'), NODE)

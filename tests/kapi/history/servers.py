@@ -57,7 +57,7 @@ class Server(Api):
 
 
 def user(name: str) -> dict[str, str]:
-    """alice and bob may do everything, and eve nothing."""
+    """The headers that act as a user. alice and bob may do everything, and eve nothing."""
     return {'Authorization': f'Bearer {name}'}
 
 
@@ -106,7 +106,7 @@ class Site:
         await server.api.close()
 
     async def kill(self, name: str = 'a') -> None:
-        """The files stay as they are at this moment."""
+        """Kill a server, leaving its files as they are at this moment."""
         shutil.copytree(self.folder / name, self.folder / 'killed')
         await self.stop(name)
         shutil.rmtree(self.folder / name)

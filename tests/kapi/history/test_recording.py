@@ -28,7 +28,7 @@ def authors(history: dict) -> list[str]:
 
 
 async def write(server, state: dict, name: str, value: str | None) -> None:
-    """Below HTTP, which would take ten times as long."""
+    """Write directly to the server's registry. HTTP would take ten times as long."""
     cache, key = server.api.cache, f'/registry/configmaps/default/{name}'
     meta = {'name': name, 'namespace': 'default'}
     body = orjson.dumps({'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': meta, 'data': {'v': value}})
@@ -88,7 +88,7 @@ async def test_every_server_knows_the_authors_and_refusals_of_all_servers(site):
 
 @pytest.mark.parametrize('outage', ['killed', 'paused'])
 @virtual
-async def test_a_server_catches_up_with_the_true_times_and_authors(site, outage):
+async def test_a_restarted_server_catches_up_with_the_true_times_and_authors(site, outage):
     a, b = await site.start('a'), await site.start('b')
     await site.kill('a') if outage == 'killed' else site.world.host('a').pause()
     states = {}

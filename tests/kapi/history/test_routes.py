@@ -22,7 +22,7 @@ async def grant(server, namespace: str, *resources: str) -> None:
 
 
 @virtual
-async def test_a_user_sees_only_the_past_of_what_she_may_read(site):
+async def test_a_user_sees_only_the_history_of_objects_that_she_may_read(site):
     server, secrets = await site.start(), '/api/v1/namespaces/default/secrets'
     lease = (await server.post(LEASES, {'metadata': {'name': 'l'}, 'spec': {'holderIdentity': 'one'}})).json
     lure = f'coordination.k8s.io/leases/default/l@{lease["metadata"]["resourceVersion"]}'
@@ -50,7 +50,7 @@ async def test_a_user_sees_only_the_past_of_what_she_may_read(site):
 
 
 @virtual
-async def test_rights_in_a_namespace_do_not_reach_its_deleted_namesake(site):
+async def test_rights_in_a_namespace_do_not_cover_a_deleted_namespace_of_the_same_name(site):
     server, space = await site.start(), '/api/v1/namespaces/team'
     await server.post('/api/v1/namespaces', {'metadata': {'name': 'team'}})
     await server.post(f'{space}/configmaps', {'metadata': {'name': 'x'}})
@@ -107,7 +107,7 @@ async def test_the_cause_goes_into_the_audit_record_and_never_into_the_object(si
 
 
 @virtual
-async def test_a_waiting_timeline_reports_each_new_leader_once_and_no_renewal(site):
+async def test_a_long_polled_timeline_reports_each_new_leader_once_and_no_lease_renewal(site):
     server = await site.start()
     await server.post(LEASES, {'metadata': {'name': 'l'}, 'spec': {'holderIdentity': 'one'}})
     first = await server.ask('timeline')

@@ -109,7 +109,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(('name', 'fields', 'column', 'expected'), CASES)
-def test_a_cell_says_what_upstreams_says(name, fields, column, expected):
+def test_a_table_cell_equals_upstreams(name, fields, column, expected):
     assert shown(name, **fields)[column] == expected
 
 
@@ -122,7 +122,7 @@ def test_a_finished_pods_row_says_that_it_is_completed():
 
 
 def test_columns_have_upstreams_types():
-    """Those that one would not guess from their cells."""
+    """It checks the columns whose type one would not guess from their cells."""
     kinds = {name: {c.name: (c.type, c.format) for c in columns_of(kind_of(name))} for name in (
         HPA, LEVEL, 'apps/v1/controllerrevisions', 'storage.k8s.io/v1/storageclasses',
         'storage.k8s.io/v1/volumeattachments', 'storage.k8s.io/v1/csistoragecapacities')}  # fmt: skip

@@ -1,4 +1,4 @@
-"""What holds for each kind alike: whatever the schema lets through, its rules answer and never break."""
+"""Properties of every kind: its rules never crash on an object that the schema allows."""
 
 import copy
 import random
@@ -18,7 +18,7 @@ OBJECTS = 60
 
 
 @pytest.mark.parametrize('kind', STORED, ids=ids)
-def test_no_object_that_the_schema_allows_breaks_a_kind(kind):
+def test_no_object_that_the_schema_allows_crashes_the_rules_of_its_kind(kind):
     rng = random.Random(kind.resource.plural)
     for _ in range(OBJECTS):
         check_one(kind, rng)
@@ -71,7 +71,7 @@ def test_names_are_unique_and_well_formed():
     assert len(shorts) == len(set(shorts))
 
 
-def test_the_category_all_is_upstreams():
+def test_the_category_all_holds_the_same_kinds_as_upstream():
     assert {k.resource.plural for k in STORED if 'all' in k.categories} == {
         'pods',
         'replicationcontrollers',

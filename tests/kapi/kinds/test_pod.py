@@ -96,7 +96,7 @@ def test_the_row_of_a_pod_tells_the_state_of_its_containers(status, cells):
         ([state('i', waiting={'reason': 'CrashLoopBackOff'})], 'Init:CrashLoopBackOff'),
     ],
 )
-def test_an_init_container_that_is_not_done_is_what_the_row_shows(init, word):
+def test_an_unfinished_init_container_sets_the_status_column(init, word):
     obj = pod(initContainers=[{'name': 'i', 'image': 'x'}, {'name': 'j', 'image': 'x'}])
     obj['status'] = {
         'phase': 'Pending',
@@ -125,7 +125,7 @@ def test_a_deleted_pod_is_terminating_until_it_is_done():
     assert row(obj, 'Status') == ('Unknown',)
 
 
-def test_defaults_are_upstreams():
+def test_pod_defaults_equal_upstreams():
     obj = pod(
         {'name': 'c', 'image': 'nginx', 'ports': [{'containerPort': 80}], 'livenessProbe': {'httpGet': {'port': 80}}},
         volumes=[{'name': 'v'}, {'name': 's', 'secret': {'secretName': 'x'}}],
@@ -184,7 +184,7 @@ def test_quality_of_service_follows_requests_and_limits():
     assert qos_class(with_resources(limits={'cpu': '1', 'memory': '1Gi'}, requests={'cpu': '500m'})) == 'Burstable'
 
 
-def test_what_asks_for_devices_is_dropped_as_upstream_does_while_its_gate_is_off():
+def test_device_claims_are_dropped_as_upstream_while_their_gate_is_off():
     asks = {'name': 'c', 'image': 'i', 'resources': {'claims': [{'name': 'gpu'}], 'limits': {'cpu': '1'}}}
     made = pod(asks, resourceClaims=[{'name': 'gpu', 'resourceClaimTemplateName': 't'}])
     STRATEGY.adapt(made | {'kind': 'Pod'}, None)
@@ -298,7 +298,7 @@ def test_a_toleration_cannot_be_taken_away():
         ('n', 'Failed', 10, 0),
     ],
 )
-def test_grace_is_for_pods_that_run_somewhere(node, phase, requested, grace):
+def test_only_a_scheduled_unfinished_pod_gets_a_grace_period(node, phase, requested, grace):
     obj = pod(**({'nodeName': node} if node else {}))
     obj['status'] = {'phase': phase}
     assert STRATEGY.grace_period_s(obj, requested) == grace
@@ -365,7 +365,7 @@ def test_a_resize_cannot_take_a_request_away():
     assert (refusal.field, refusal.message) == (f'{PLAIN}.requests', 'Forbidden: resource requests cannot be removed')
 
 
-def test_memory_can_be_taken_from_a_container_that_is_restarted_for_it():
+def test_memory_can_be_lowered_if_the_resize_policy_restarts_the_container():
     old, new = pod(sized(**RESTARTS)), pod(sized(limits={'memory': '96Mi'}, **RESTARTS))
     assert not list(pod_resize(new, old))
 
@@ -391,7 +391,7 @@ def test_static_pods_are_neither_resized_nor_debugged():
         assert refusal.message == message
 
 
-def test_ephemeral_containers_are_added_and_stay_as_they_are():
+def test_ephemeral_containers_can_be_added_but_not_changed():
     def debugged(*names, image='i'):
         return pod(ephemeralContainers=[{'name': n, 'image': image} for n in names])
 
@@ -436,11 +436,11 @@ def looks_of(count: int) -> int:
     return Items.looks
 
 
-def test_a_pod_with_twice_as_many_containers_takes_no_more_than_twice_the_looks():
+def test_validation_work_grows_linearly_with_the_number_of_containers():
     assert looks_of(200) <= 2 * looks_of(100) + 10
 
 
-def test_a_variable_that_hides_another_is_warned_of_where_it_is():
+def test_an_env_variable_that_hides_another_gets_a_warning_with_its_path():
     twice = [{'name': 'A'}, {'name': 'B'}, {'name': 'A'}]
     spec = {'initContainers': [{'env': twice}], 'containers': [{}, {'env': twice}]}
     hides = 'hides previous definition of "A", which may be dropped when using apply'

@@ -35,13 +35,13 @@ async def test_a_policy_sees_the_node_port_that_a_service_gets(api):
     assert (await api.patch(f'{SERVICES}/p', {'spec': {'type': 'NodePort'}})).status == 422
 
 
-async def test_a_balancer_address_in_an_odd_spelling_gets_a_warning(api):
+async def test_a_load_balancer_address_in_a_non_canonical_form_gets_a_warning(api):
     await api.post(SERVICES, {'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80}], 'type': 'LoadBalancer'}})
     answer = await api.patch(f'{SERVICES}/s/status', {'status': {'loadBalancer': {'ingress': [{'ip': 'FD00::1'}]}}})
     assert 'status.loadBalancer.ingress[0]: IPv6 address' in answer.headers['Warning']
 
 
-async def test_the_spec_of_a_certificate_request_has_no_owner(api):
+async def test_the_spec_of_a_certificate_request_has_no_field_manager(api):
     request = {'metadata': {'name': 'r', 'labels': {'a': 'b'}}, **VALID['certificatesigningrequests']}
     created = await api.post('/apis/certificates.k8s.io/v1/certificatesigningrequests', request)
     assert [list(entry['fieldsV1']) for entry in created.json['metadata']['managedFields']] == [['f:metadata']]

@@ -10,7 +10,7 @@ from kapi.kinds.field import Root
 from kapi.kinds.podspec import volumes, warnings
 
 
-def test_ordinary_resources_have_no_error(monkeypatch):
+def test_resources_that_pass_the_shortcut_have_no_validation_error(monkeypatch):
     sides = [
         {},
         *({name: amount} for name in ('cpu', 'a.b/c', 'hugepages-2Mi') for amount in ('-1', '0', '1500m', '2')),

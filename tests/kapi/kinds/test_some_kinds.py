@@ -34,7 +34,7 @@ def cells(plural, obj):
     return {c.name: c.value(obj, NOW) if callable(c.value) else None for c in BY_PLURAL[plural].columns}
 
 
-def test_a_deployment_rolls_by_a_quarter():
+def test_a_deployment_defaults_to_25_percent_surge_and_unavailability():
     spec = made('deployments', spec={'selector': SELECTOR, 'template': TEMPLATE})['spec']
     assert spec['strategy'] == {'type': 'RollingUpdate', 'rollingUpdate': {'maxUnavailable': '25%', 'maxSurge': '25%'}}
     assert (spec['replicas'], spec['revisionHistoryLimit'], spec['progressDeadlineSeconds']) == (1, 10, 600)
@@ -60,7 +60,7 @@ def test_a_statefulset_changes_only_what_upstream_allows():
     assert broken('statefulsets', new, good)[0][1].startswith('Forbidden: updates to statefulset spec for fields other')
 
 
-def test_a_job_finds_its_pods_by_its_uid():
+def test_a_jobs_default_selector_uses_its_uid():
     job = made('jobs', spec={'template': {'spec': {**TEMPLATE['spec'], 'restartPolicy': 'Never'}}})
     assert job['spec']['selector'] == {'matchLabels': {'batch.kubernetes.io/controller-uid': 'u'}}
     assert job['spec']['template']['metadata']['labels']['job-name'] == 'x'
@@ -68,7 +68,7 @@ def test_a_job_finds_its_pods_by_its_uid():
     assert broken('jobs', job) == []
 
 
-def test_a_job_says_how_far_it_is():
+def test_a_jobs_row_shows_its_status_completions_and_duration():
     job = made('jobs', spec={'completions': 3, 'template': {}})
     job['status'] = {'succeeded': 1, 'startTime': '2026-01-01T00:59:00Z'}
     found = cells('jobs', job)
@@ -78,14 +78,14 @@ def test_a_job_says_how_far_it_is():
     assert (found['Status'], found['Duration']) == ('Complete', '30s')
 
 
-def test_a_secret_folds_string_data_in():
+def test_a_secret_merges_string_data_into_data():
     secret = made('secrets', stringData={'a': MARK}, data={'a': 'x', 'c': 'YQ=='})
     assert secret['data'] == {'a': base64.b64encode(MARK.encode()).decode(), 'c': 'YQ=='}
     assert secret['type'] == 'Opaque'
     assert 'stringData' not in secret
 
 
-def test_a_tls_secret_needs_both_halves():
+def test_a_tls_secret_needs_both_certificate_and_key():
     assert [f for f, _ in broken('secrets', made('secrets', type='kubernetes.io/tls'))] == [
         'data[tls.crt]',
         'data[tls.key]',
@@ -93,7 +93,7 @@ def test_a_tls_secret_needs_both_halves():
 
 
 @pytest.mark.parametrize('plural', ['configmaps', 'secrets'])
-def test_what_is_immutable_stays_as_it_is(plural):
+def test_immutable_data_cannot_be_changed(plural):
     old = made(plural, immutable=True, data={'a': 'YQ=='})
     new = made(plural, immutable=False, data={'a': 'Yg=='})
     text = 'Forbidden: field is immutable when `immutable` is set'
@@ -147,7 +147,7 @@ BALANCED = {
         ({'externalTrafficPolicy': 'Cluster'}, {'healthCheckNodePort'}, {'loadBalancerClass'}),
     ],
 )  # fmt: skip
-def test_a_service_of_another_type_loses_what_that_has_no_use_for(spec, gone, kept):
+def test_changing_a_services_type_drops_the_fields_that_the_new_type_does_not_use(spec, gone, kept):
     service = made('services', spec=BALANCED)
     new = became(service, **spec)
     assert gone & new['spec'].keys() == set()
@@ -156,7 +156,7 @@ def test_a_service_of_another_type_loses_what_that_has_no_use_for(spec, gone, ke
     assert broken('services', new, service) == []
 
 
-def test_what_is_changed_along_with_the_type_is_kept_to_be_refused():
+def test_a_field_changed_along_with_the_service_type_is_kept_and_refused():
     service = made('services', spec=BALANCED)
     new = became(service, type='ClusterIP', healthCheckNodePort=30002, externalTrafficPolicy='Cluster')
     assert {f for f, _ in broken('services', new, service)} == {
@@ -167,7 +167,7 @@ def test_what_is_changed_along_with_the_type_is_kept_to_be_refused():
     assert broken('services', new, service) == [('spec.healthCheckNodePort', 'Forbidden: field is immutable')]
 
 
-def test_a_node_says_whether_it_takes_pods():
+def test_a_nodes_row_shows_whether_it_is_schedulable():
     node = {
         'metadata': {'name': 'n', 'labels': {'node-role.kubernetes.io/worker': ''}},
         'spec': {'unschedulable': True},
@@ -185,13 +185,13 @@ def test_a_node_says_whether_it_takes_pods():
     assert cells('nodes', {'metadata': {}})['Status'] == 'Unknown'
 
 
-def test_a_namespace_keeps_its_finalizer_and_names_itself():
+def test_a_namespace_keeps_its_finalizer_and_gets_its_name_as_a_label():
     space = made('namespaces')
     assert space['spec'] == {'finalizers': ['kubernetes']}
     assert space['metadata']['labels'] == {'kubernetes.io/metadata.name': 'x'}
 
 
-def test_names_follow_the_kinds_own_rule():
+def test_each_kind_validates_names_by_its_own_rule():
     role = made('roles')
     role['metadata']['name'] = 'system:x'
     assert broken('roles', role) == []
@@ -200,7 +200,7 @@ def test_names_follow_the_kinds_own_rule():
     assert 'a DNS-1035 label must consist' in broken('services', service)[0][1]
 
 
-def test_an_event_stays_with_its_object():
+def test_an_event_must_be_in_the_namespace_of_its_object():
     event = made('events', involvedObject={'namespace': 'other', 'kind': 'Pod', 'name': 'p'})
     assert broken('events', event) == [
         ('involvedObject.namespace', 'Invalid value: "other": does not match event.namespace')
@@ -216,12 +216,12 @@ def test_a_role_ref_cannot_change():
     assert broken('rolebindings', new, old)[0][1].endswith('cannot change roleRef')
 
 
-def test_endpoints_show_three_and_count_the_rest():
+def test_the_endpoints_column_shows_three_addresses_and_counts_the_rest():
     obj = made('endpoints', subsets=[{'addresses': [{'ip': f'10.0.0.{i}'} for i in range(5)], 'ports': [{'port': 80}]}])
     assert cells('endpoints', obj)['Endpoints'] == '10.0.0.0:80,10.0.0.1:80,10.0.0.2:80 + 2 more...'
 
 
-def test_an_autoscaler_without_metrics_watches_the_cpu():
+def test_an_autoscaler_without_metrics_defaults_to_cpu():
     hpa = made(
         'horizontalpodautoscalers', spec={'maxReplicas': 3, 'scaleTargetRef': {'kind': 'Deployment', 'name': 'web'}}
     )

@@ -34,7 +34,7 @@ class Row:
         return STORED[self.plural].strategy
 
     def patched(self, obj, patch):
-        """As the server decodes it. A field that the schema lacks fails the test."""
+        """`obj` with the patch, as the server decodes it. A field that the schema lacks fails the test."""
         obj = place = copy.deepcopy(obj)
         for step in filter(None, self.path.split('.')):
             place = place[int(step)] if step.isdecimal() else place.setdefault(step, {})

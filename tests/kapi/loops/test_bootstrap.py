@@ -22,7 +22,7 @@ async def test_servers_that_start_together_on_an_empty_store_all_come_up(serve: 
 RBAC = '/apis/rbac.authorization.k8s.io/v1'
 
 
-async def test_bootstrap_roles_are_completed_at_every_start_unless_they_say_hands_off(serve: Any, env: Any) -> None:
+async def test_default_roles_are_completed_at_every_start_unless_autoupdate_is_false(serve: Any, env: Any) -> None:
     storage = open_storage('memory://', env)
     mine = {'verbs': ['get'], 'apiGroups': ['example.com'], 'resources': ['things']}
 

@@ -32,7 +32,7 @@ ADDED = {
     ('ClusterRoleBinding', 'system:node-bootstrapper'),
     *(('ClusterRoleBinding', f'{CSR}:{role}') for role in ('nodeclient', 'selfnodeclient', 'selfnodeserver')),
 }
-"""Declared in docs/divergences.md."""
+"""The default objects that upstream lacks, as docs/divergences.md declares them."""
 
 
 async def test_the_default_objects_equal_upstreams_rule_by_rule(world: Any, api: Any) -> None:

@@ -20,7 +20,7 @@ def service(name: str, made: str = '2026-01-01T00:00:00Z') -> dict[str, Any]:
     return {'metadata': {'namespace': 'default', 'name': name, 'creationTimestamp': made}}
 
 
-def test_of_several_users_the_one_that_the_claim_names_is_right_and_else_the_oldest() -> None:
+def test_a_shared_address_belongs_to_the_service_that_its_claim_names_or_else_the_oldest() -> None:
     old, new = service('b'), service('a', '2026-01-02T00:00:00Z')
     assert compare({'k': [new, old]}, {}, ['k']) == Findings(lost=[('k', old)], doubles=[('k', new)])
     assert compare({'k': [old, new]}, {'k': {'owner': 'default/a'}}, ['k']) == Findings(doubles=[('k', old)])
@@ -57,7 +57,7 @@ def shop(world: Any, api: Any) -> Shop:
     return Shop(world, api)
 
 
-async def test_a_leaked_claim_is_given_back_once_no_request_can_be_behind_it(shop: Shop) -> None:
+async def test_a_leaked_address_claim_is_released_once_no_request_can_still_use_it(shop: Shop) -> None:
     kept = await shop.service('kept')
     leaks = [f'{IPS}127.96.7.7', f'{PORTS}30077']
     for key in leaks:
@@ -75,7 +75,7 @@ async def test_a_leaked_claim_is_given_back_once_no_request_can_be_behind_it(sho
     assert shop.cache.peek(IPS + kept['spec']['clusterIP'])
 
 
-async def test_a_lost_claim_is_made_again_so_that_nobody_else_gets_the_address(shop: Shop) -> None:
+async def test_a_lost_address_claim_is_restored_so_that_no_other_service_gets_the_address(shop: Shop) -> None:
     spec = (await shop.service('web'))['spec']
     keys = [IPS + spec['clusterIP'], f'{PORTS}{spec["ports"][0]["nodePort"]}']
     for key in keys:
@@ -86,7 +86,7 @@ async def test_a_lost_claim_is_made_again_so_that_nobody_else_gets_the_address(s
     assert await shop.reasons() == ['ClusterIPNotAllocated', 'PortNotAllocated']
 
 
-async def test_two_services_with_one_address_are_told_of_once_and_left_alone(shop: Shop) -> None:
+async def test_two_services_with_one_address_get_one_event_and_are_left_unchanged(shop: Shop) -> None:
     spec = (await shop.service('web'))['spec']
     await shop.cache.delete(IPS + spec['clusterIP'])
     await shop.cache.fresh()
@@ -106,7 +106,7 @@ async def test_a_service_of_an_earlier_release_gets_its_ip_address_without_an_ev
     assert await shop.reasons() == []
 
 
-async def test_a_healthy_cluster_is_not_written_to(shop: Shop) -> None:
+async def test_the_repair_writes_nothing_in_a_healthy_cluster(shop: Shop) -> None:
     await shop.service('web')
     before = await shop.cache.current_revision()
     for _ in range(3):

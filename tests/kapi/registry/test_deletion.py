@@ -33,7 +33,7 @@ def delete(obj: dict[str, Any], wanted_s: int | None, after_s: float = 0) -> dic
         (60, 90, 1, 90),  # the shorter time is over: the node has a last second
     ],
 )
-def test_a_second_delete_shortens_the_wait_only_when_it_says_so(
+def test_a_second_delete_shortens_the_grace_period_only_if_it_asks_to(
     again_s: int | None, after_s: float, grace_s: int, end_s: int
 ) -> None:
     first = delete(pod(), 600)

@@ -1,4 +1,4 @@
-"""What a write through /status takes from whom."""
+"""Which fields a write through /status takes from the request, and which from the stored object."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def stored() -> Obj:
 
 
 @pytest.mark.parametrize('spec', [stored()['spec'], {'nodeName': 'elsewhere'}, None])
-def test_only_status_and_metadata_of_a_status_write_count(spec: Obj | None):
+def test_a_status_write_changes_only_status_and_metadata(spec: Obj | None):
     old, new = stored(), {**stored(), 'status': {'phase': 'Running'}}
     new['metadata'] = {'name': 'a', 'labels': {'a': 'c'}, 'ownerReferences': []}
     if spec is None:
@@ -35,7 +35,7 @@ def test_only_status_and_metadata_of_a_status_write_count(spec: Obj | None):
     assert old == stored()
 
 
-def test_a_status_write_may_leave_all_metadata_as_it_was():
+def test_a_kind_can_keep_all_metadata_unchanged_in_a_status_write():
     new = {**stored(), 'metadata': {'name': 'a', 'managedFields': [{'manager': 'm'}]}}
     assert status_view(new, stored(), ('*',))['metadata'] == {
         **stored()['metadata'], 'managedFields': [{'manager': 'm'}],
@@ -57,7 +57,7 @@ class Sidecar(Plugin):
         self.seen = a
 
 
-async def test_what_a_plugin_adds_gets_defaults_and_never_reaches_the_old_object(world, api):
+async def test_fields_that_a_plugin_adds_get_defaults_and_never_reach_the_old_object(world, api):
     world.server.registry.admission = Chain([plugin := Sidecar()])
     created = (await api.post(PODS, POD)).json
     assert created['spec']['containers'][1]['imagePullPolicy'] == 'Always'
@@ -96,7 +96,7 @@ async def test_a_quantity_that_readers_cannot_parse_is_refused(api, amount):
 
 
 @pytest.mark.parametrize('moment', ['0001-01-01T00:00:00+01:00', '9999-12-31T23:59:59-01:00'])
-async def test_a_time_at_the_end_of_the_calendar_passes_with_and_without_the_sieve(api, moment):
+async def test_a_time_at_the_end_of_the_calendar_passes_both_the_fast_and_the_slow_decoder(api, moment):
     await api.post(PODS, POD)
     for status in ({'startTime': moment}, {'unknown': 1}):
         assert (await api.patch(f'{PODS}/a/status', {'status': status})).status == 200

@@ -22,7 +22,7 @@ def strict(body):
     return conform(parse_json(body), DEPLOYMENT, 'Strict')
 
 
-def test_unknown_and_duplicate_fields_are_told_in_document_order():
+def test_unknown_and_duplicate_fields_are_reported_in_document_order():
     with pytest.raises(StrictError) as raised:
         strict(b'{"spec": {"unknownField": "foo", "replicas": 1, "replicas": 2}}')
     assert (
@@ -31,7 +31,7 @@ def test_unknown_and_duplicate_fields_are_told_in_document_order():
     )
 
 
-def test_without_strictness_they_are_warnings_and_gone():
+def test_without_strict_validation_unknown_fields_are_dropped_with_warnings():
     body = b'{"spec": {"unknownField": {"a": 1}, "replicas": 1, "replicas": 2}}'
     obj, warnings = conform(parse_json(body), DEPLOYMENT, 'Warn')
     assert obj == strict(b'{"spec": {"replicas": 2}}')[0]
@@ -83,14 +83,14 @@ def test_a_wrong_type_is_always_refused_in_gos_words(body, text):
         assert text in str(raised.value)
 
 
-def test_a_repeated_field_is_decoded_into_the_first():
+def test_a_repeated_field_is_merged_into_its_first_occurrence():
     obj, _ = conform(parse_json(b'{"metadata":{"name":"x"},"metadata":null,"metadata":{"uid":"u"}}'), DEPLOYMENT)
     assert obj['metadata'] == {'name': 'x', 'uid': 'u', 'creationTimestamp': None}
     with pytest.raises(DecodeError, match='cannot unmarshal number'):
         conform(parse_json(b'{"spec":{},"spec":{"replicas":-9223372036854775809}}'), DEPLOYMENT)
 
 
-def test_broken_text_is_repaired():
+def test_invalid_unicode_is_repaired():
     assert parse_json(b'{"a":"\xff\\ud800\\\\ud800\\ud83d\\ude00"}') == {'a': '\ufffd\ufffd\\ud800\U0001f600'}
 
 
@@ -122,7 +122,7 @@ def test_the_scanner_refuses_exactly_what_is_not_json():
             assert not gojson.syntax_error(text.encode()), text
 
 
-def test_a_list_path_carries_its_index():
+def test_an_error_path_includes_the_list_index():
     with pytest.raises(StrictError, match=r'unknown field "spec.template.spec.containers\[1\].nam"'):
         strict(b'{"spec":{"template":{"spec":{"containers":[{"name":"a"},{"nam":"b"}]}}}}')
 
@@ -168,7 +168,7 @@ def test_any_object_is_either_refused_or_made_valid(obj):
 
 
 @given(st.binary(max_size=60))
-def test_arbitrary_bytes_never_fail_in_another_way(body):
+def test_arbitrary_bytes_raise_nothing_but_a_decode_error(body):
     with contextlib.suppress(DecodeError):
         parse_json(body)
 

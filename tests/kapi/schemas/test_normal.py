@@ -60,7 +60,7 @@ def variants(obj: Any, rng: random.Random, count: int) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize('resource', [gvk.PODS, gvk.NODES, gvk.SECRETS, gvk.LEASES, gvk.CRDS], ids=str)
-def test_the_sieve_passes_only_valid_objects_hides_no_error_and_changes_nothing_twice(resource):
+def test_the_one_pass_normaliser_agrees_with_the_full_check_and_is_idempotent(resource):
     schema, rng, verdicts = schema_for(resource), random.Random(1), set()
     for _ in range(12):
         for obj in variants(value_of(schema.root, rng) | {'kind': 'K'}, rng, 15):

@@ -5,7 +5,7 @@ from kapi.schemas import component_names, components, schema_for
 from kapi.schemas.openapi import descriptions, reference, referred
 
 
-def test_components_are_closed_under_reference():
+def test_every_schema_reference_resolves_within_the_components():
     found = components('apps', 'v1')
 
     def references(value):
@@ -48,7 +48,7 @@ def test_every_kind_of_a_group_is_named():
     assert component_names('apps', 'v1')['Deployment'] == 'io.k8s.api.apps.v1.Deployment'
 
 
-def test_every_description_is_of_something_and_the_main_fields_have_one():
+def test_every_description_belongs_to_a_real_field_and_the_main_fields_have_one():
     definitions = {}
     for kind in (*KINDS, *GOVERNING, *VIRTUAL):
         for name, schema in components(kind.resource.group, kind.resource.version).items():
@@ -63,7 +63,7 @@ def test_every_description_is_of_something_and_the_main_fields_have_one():
     assert pod['properties']['spec']['allOf'] == [{'$ref': '#/components/schemas/io.k8s.api.core.v1.PodSpec'}]
 
 
-def test_something_is_said_of_every_field_of_every_kind():
+def test_every_field_of_every_kind_has_a_description():
     definitions = {}
     for kind in (*KINDS, *GOVERNING, *VIRTUAL):
         definitions |= referred(reference(schema_for(kind.resource).root.name))

@@ -59,12 +59,12 @@ def test_inlined_messages_merge_into_their_parent():
 
 
 @pytest.mark.parametrize('body', [b'', b'{}', b'k8s\x00\xff', MAGIC + b'\x0a\x02\x0a', MAGIC])
-def test_what_is_no_protobuf_is_refused(body):
+def test_a_body_that_is_not_protobuf_is_refused(body):
     with pytest.raises(ProtobufError):
         decode(body)
 
 
-def test_of_an_unknown_kind_only_the_type_is_read():
+def test_only_the_type_is_read_from_a_body_of_an_unknown_kind():
     assert decode(MAGIC + b'\x0a\x09\x0a\x04x/v1\x12\x01Y') == {'apiVersion': 'x/v1', 'kind': 'Y'}
 
 

@@ -18,7 +18,7 @@ BROWSER = {'User-Agent': 'Mozilla/5.0'}
 ELSEWHERE = {'Origin': 'http://127.0.0.1:1'}
 
 
-async def test_the_files_need_no_credentials_and_nothing_else_is_served(serve: Any) -> None:
+async def test_the_dashboards_files_need_no_credentials_and_no_other_file_is_served(serve: Any) -> None:
     async with serve(anonymous_auth=False) as world:
         anonymous = await world.user()
         pages = [await anonymous.get(path) for path in ('/ui', '/ui/', '/swagger-ui/')]
@@ -35,7 +35,7 @@ async def test_the_files_need_no_credentials_and_nothing_else_is_served(serve: A
         assert (await anonymous.get('/debug/store')).status == 401
 
 
-async def test_a_certificate_does_not_serve_pages_of_other_origins(api: Any) -> None:
+async def test_a_client_certificate_is_refused_for_pages_of_other_origins(api: Any) -> None:
     for headers, status in (
         ({**BROWSER, 'Origin': api.base}, 200),
         ({**BROWSER, 'Sec-Fetch-Site': 'none'}, 200),
@@ -48,7 +48,7 @@ async def test_a_certificate_does_not_serve_pages_of_other_origins(api: Any) -> 
         assert (await api.get('/api/v1/pods', headers=headers)).status == status, headers
 
 
-async def test_the_members_of_the_store_need_a_right(api: Any, world: SimpleNamespace) -> None:
+async def test_reading_the_store_members_needs_permission(api: Any, world: SimpleNamespace) -> None:
     async with api.watch('/debug/store/watch') as event:
         assert await event() == (await api.get('/debug/store')).json == {'driver': 'memory', 'members': []}
     assert (await (await world.user('alice')).get('/debug/store/watch')).status == 403
@@ -69,7 +69,7 @@ async def local(world: SimpleNamespace, authority: Any) -> AsyncIterator[SimpleN
         yield SimpleNamespace(gateway=gateway, call=call, config=config, port=URL(base).port)
 
 
-async def test_the_gateway_lends_its_credentials_only_for_its_token(local: SimpleNamespace) -> None:
+async def test_the_gateway_uses_its_credentials_only_for_requests_with_its_token(local: SimpleNamespace) -> None:
     assert (await local.call('/'))[0] == 200
     for path in ('/api', '/ui/../api', '/ui/%2e%2e/api', '/api?/ui/'):
         assert (await local.call(path, headers={'Authorization': 'Bearer wrông'}))[0] == 401
@@ -79,7 +79,7 @@ async def test_the_gateway_lends_its_credentials_only_for_its_token(local: Simpl
     assert 'alice' in text
 
 
-async def test_a_code_buys_the_token_once(local: SimpleNamespace) -> None:
+async def test_a_login_code_can_be_exchanged_for_the_token_once(local: SimpleNamespace) -> None:
     assert (await local.call('/ui/session', 'POST', data=''))[0] == 401
     code = local.gateway.new_code()
     answers = [await local.call('/ui/session', 'POST', data=given) for given in ('wrong', code, code)]

@@ -97,7 +97,7 @@ async def test_generation_counts_changes_of_spec_only(api: Any) -> None:
     assert status.json['metadata']['generation'] == 2
 
 
-async def test_status_and_spec_are_written_apart(api: Any) -> None:
+async def test_status_and_spec_are_written_separately(api: Any) -> None:
     await api.post(DEPLOY, {**deployment(), 'status': {'replicas': 9}})
     both = {'spec': {'replicas': 7}, 'status': {'replicas': 1}}
     through_status = (await api.patch(f'{DEPLOY}/web/status', both)).json
@@ -161,13 +161,15 @@ async def test_a_finalizer_holds_the_object_until_it_is_taken_away(api: Any) -> 
 
 
 @pytest.mark.parametrize(('policy', 'finalizer'), [('Foreground', 'foregroundDeletion'), ('Orphan', 'orphan')])
-async def test_propagation_leaves_a_finalizer_for_the_collector(api: Any, policy: str, finalizer: str) -> None:
+async def test_a_propagation_policy_adds_a_finalizer_for_the_garbage_collector(
+    api: Any, policy: str, finalizer: str
+) -> None:
     await api.post(DEPLOY, deployment())
     marked = await api.delete(f'{DEPLOY}/web', {'propagationPolicy': policy})
     assert marked.json['metadata']['finalizers'] == [finalizer]
 
 
-async def test_who_deletes_a_job_is_told_that_its_pods_stay(api: Any) -> None:
+async def test_deleting_a_job_warns_that_its_pods_stay(api: Any) -> None:
     pod = {'restartPolicy': 'Never', 'containers': [{'name': 'c', 'image': 'i'}]}
     path = '/apis/batch/v1/namespaces/default/jobs'
     told = []
@@ -183,7 +185,7 @@ async def test_who_deletes_a_job_is_told_that_its_pods_stay(api: Any) -> None:
     assert told[1:] == ['', '']
 
 
-async def test_preconditions_protect_a_successor(api: Any) -> None:
+async def test_a_uid_precondition_protects_another_object_of_the_same_name(api: Any) -> None:
     await api.post(CM, config_map())
     refused = await api.delete(f'{CM}/x', {'preconditions': {'uid': 'another'}})
     assert (refused.status, refused.json['reason']) == (409, 'Conflict')
@@ -225,7 +227,7 @@ async def test_deletecollection_takes_what_the_selector_matches(api: Any) -> Non
     assert [i['metadata']['name'] for i in left] == ['b']
 
 
-async def test_a_namespace_waits_for_finalize_and_takes_nothing_new(api: Any) -> None:
+async def test_a_terminating_namespace_waits_for_finalize_and_refuses_new_objects(api: Any) -> None:
     await api.post('/api/v1/namespaces', {'metadata': {'name': 'n'}})
     going = (await api.delete('/api/v1/namespaces/n')).json
     assert going['status']['phase'] == 'Terminating'
@@ -250,7 +252,7 @@ async def test_concurrent_patches_of_different_fields_all_arrive(api: Any) -> No
     assert {f'k{i}' for i in range(20)} <= data.keys()
 
 
-async def test_a_service_gets_an_address_of_its_own_and_gives_it_back(api: Any, world: Any) -> None:
+async def test_a_service_gets_a_unique_cluster_ip_and_releases_it_on_deletion(api: Any, world: Any) -> None:
     services = '/api/v1/namespaces/default/services'
 
     def service(name: str, **spec: Any) -> dict[str, Any]:
@@ -302,7 +304,7 @@ async def test_two_servers_on_one_store_never_give_out_one_address_twice(serve: 
         (['kubernetes', 'example.com/x'], ''),
     ],
 )
-async def test_finalizers_of_built_in_kinds_say_whose_they_are(api: Any, finalizers: list[str], why: str) -> None:
+async def test_finalizers_on_built_in_kinds_need_a_domain(api: Any, finalizers: list[str], why: str) -> None:
     made = await api.post(CM, config_map(finalizers=finalizers))
     assert (made.status, why in made.json.get('message', '')) == (422 if why else 201, True), made.text
     if why:
@@ -319,7 +321,9 @@ async def test_finalizers_of_built_in_kinds_say_whose_they_are(api: Any, finaliz
         ({'controller': True}, '', 'Found "true" in references for Pod/first and Pod/p'),
     ],
 )
-async def test_owners_are_told_apart(api: Any, change: dict[str, Any], field: str, why: str) -> None:
+async def test_invalid_owner_references_are_refused_with_the_field(
+    api: Any, change: dict[str, Any], field: str, why: str
+) -> None:
     owner = {'apiVersion': 'v1', 'kind': 'Pod', 'name': 'p', 'uid': 'u'}
     first = {**owner, 'name': 'first', 'controller': True}
     made = await api.post(CM, config_map(ownerReferences=[first, {**owner, **change}]))

@@ -16,7 +16,7 @@ async def held(deadlines: Deadlines, limit_s: float) -> None:
         await asyncio.get_running_loop().create_future()
 
 
-async def test_a_deadline_strikes_its_own_request_whatever_the_order_they_came_in() -> None:
+async def test_a_deadline_cancels_only_its_own_request_whatever_their_order() -> None:
     deadlines = Deadlines()
     loop = asyncio.get_running_loop()
     long = loop.create_task(held(deadlines, 3_600))
@@ -31,7 +31,7 @@ async def test_a_deadline_strikes_its_own_request_whatever_the_order_they_came_i
     deadlines.close()
 
 
-async def test_a_request_that_has_ended_is_not_struck() -> None:
+async def test_a_finished_request_is_not_cancelled_by_its_deadline() -> None:
     deadlines = Deadlines()
     with Deadline(deadlines, 0.01):
         pass
@@ -42,8 +42,8 @@ async def test_a_request_that_has_ended_is_not_struck() -> None:
 
 
 @pytest.mark.parametrize('user', [True, False])
-async def test_a_body_that_never_comes_whole_ends_with_the_request(serve: Any, authority: Any, user: bool) -> None:
-    """Also for somebody unknown, who is refused before anybody reads it."""
+async def test_a_body_that_never_completes_ends_at_the_request_deadline(serve: Any, authority: Any, user: bool) -> None:
+    """This also holds for an unknown user, who is refused before the body is read."""
     async with serve(request_timeout_s=0.3) as world, asyncio.timeout(20):
         tls = ssl.create_default_context(cafile=str(authority.directory / 'ca.crt'))
         if user:

@@ -39,7 +39,7 @@ async def _deployment(api: Any) -> None:
 # — writes —
 
 
-async def test_the_same_object_in_another_order_is_no_change(api):
+async def test_the_same_object_with_its_fields_in_another_order_is_no_change(api):
     made = (await api.post(CM, {'metadata': {'name': 'a', 'labels': {'x': 'y'}}, 'data': {'b': 'c'}})).json
     again = await api.put(f'{CM}/a', protoencode.encode(made), content_type=PROTOBUF)
     assert (again.status, again.json) == (200, made)
@@ -61,7 +61,7 @@ async def test_a_collection_is_deleted_a_page_at_a_time_when_a_limit_is_given(ap
 @pytest.mark.parametrize(('body', 'why'), [
     (b'', '(<empty>)'), (b'{"a":', '({"a":)'), (b'[]', '(5b5d)'), (b'{"a"' + b' ' * 40, '...)'),
 ])  # fmt: skip
-async def test_a_body_that_nobody_can_read_is_named_and_shown(api, body, why):
+async def test_an_undecodable_body_is_refused_with_its_expected_type_and_its_beginning(api, body, why):
     reply = await api.post(CM, body, content_type='application/json')
     assert reply.status == 400
     said = reply.json['message']
@@ -71,7 +71,7 @@ async def test_a_body_that_nobody_can_read_is_named_and_shown(api, body, why):
     assert said.endswith(why)
 
 
-async def test_a_body_of_another_kind_is_called_by_its_own_name(api):
+async def test_the_refusal_of_a_body_of_another_kind_names_that_kind(api):
     reply = await api.post(CM, {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'a'}})
     assert reply.json['message'].startswith('Pod in version "v1" cannot be handled as a ConfigMap: ')
 
@@ -81,7 +81,7 @@ async def test_an_apply_without_a_version_is_refused(api):
     assert reply.json['message'] == 'invalid object type: /, Kind='
 
 
-async def test_an_item_without_its_merge_key_is_shown(api):
+async def test_a_patch_item_without_its_merge_key_is_shown_in_the_error(api):
     await _deployment(api)
     change = {'spec': {'template': {'spec': {'containers': [{'image': 'x'}]}}}}
     reply = await api.patch(f'{DEPLOYMENTS}/d', change, 'strategic-merge-patch')
@@ -90,7 +90,7 @@ async def test_an_item_without_its_merge_key_is_shown(api):
     )  # fmt: skip
 
 
-async def test_an_eviction_in_its_old_version_is_taken(api):
+async def test_a_v1beta1_eviction_is_accepted(api):
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
     pod = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
     path = '/api/v1/namespaces/default/pods'
@@ -107,7 +107,7 @@ def _managers(obj: Obj) -> set[tuple[str, str, str]]:
     return {(e['manager'], e['operation'], e.get('subresource', '')) for e in obj['metadata']['managedFields']}
 
 
-async def test_replicas_belong_to_who_set_them_by_scale_and_an_apply_of_scale_may_conflict(api):
+async def test_a_scale_write_takes_ownership_of_replicas_and_an_apply_of_scale_can_conflict(api):
     await _deployment(api)
     scaled = await api.patch(f'{DEPLOYMENTS}/d/scale?fieldManager=hand', {'spec': {'replicas': 3}})
     assert scaled.json['spec'] == {'replicas': 3}
@@ -156,7 +156,7 @@ async def test_admission_sees_a_scale_where_a_scale_is_written(api):
     ('/api/v1/namespaces', 'metadata.namespace', False), ('/api/v1/nodes', 'metadata.namespace', False),
     ('/api/v1/services', 'spec.type', True), ('/api/v1/secrets', 'data', False),
 ])  # fmt: skip
-async def test_kinds_with_labels_of_their_own_select_by_those_alone(api, path, field, known):
+async def test_kinds_with_their_own_field_selectors_accept_only_those(api, path, field, known):
     reply = await api.get(f'{path}?fieldSelector={field}=x')
     assert reply.status == (200 if known else 400)
     if not known:
@@ -171,13 +171,13 @@ async def test_other_kinds_select_by_name_and_namespace_alone(api, path):
     assert (reply.status, reply.json['message']) == (400, f'"name" is not a known field selector: {only}')
 
 
-async def test_a_watch_cannot_be_had_as_yaml(api):
+async def test_a_watch_in_yaml_is_refused(api):
     refused = await api.get(f'{CM}?watch=true', headers={'Accept': 'application/yaml'})
     assert refused.status == 406
     assert 'application/json;stream=watch' in refused.text
 
 
-async def test_a_check_that_is_left_out_says_so(api):
+async def test_an_excluded_health_check_is_reported_as_excluded(api):
     said = (await api.get('/readyz?verbose&exclude=ping&exclude=none')).text.splitlines()
     assert said[0] == '[+]ping excluded: ok'
     assert said[-2:] == ['warn: some health checks cannot be excluded: no matches for "none"', 'readyz check passed']
@@ -198,7 +198,7 @@ class _SlowSink:
         await over
 
 
-async def test_a_watch_whose_bell_rang_while_it_wrote_ends_all_the_same(env):
+async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
     kind = next(k for k in KINDS if k.resource.plural == 'configmaps')
     obj = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'a'}}
     metrics = Metrics()
@@ -233,7 +233,7 @@ async def test_a_watch_whose_bell_rang_while_it_wrote_ends_all_the_same(env):
 # — documents —
 
 
-async def test_documents_say_what_operations_answer_and_which_parameters_they_take(api):
+async def test_openapi_documents_list_the_responses_and_parameters_of_operations(api):
     document = (await api.get('/openapi/v3/api/v1')).json
     schemas = document['components']['schemas']
 

@@ -75,12 +75,12 @@ async def answers(api):
 
 @settings(max_examples=250, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
 @given(request=requests())
-async def test_whatever_is_sent_gets_a_status(answers, request):
+async def test_any_request_gets_a_status_and_no_internal_error(answers, request):
     await answers(*request)
 
 
 @pytest.mark.parametrize('letters', [string.punctuation, '[' * 5000, '{"a":' * 5000, '\x00', '%', 'é' * 4000])
-async def test_strange_selectors_and_tokens_are_refused_in_words(answers, letters):
+async def test_malformed_selectors_continue_tokens_and_deep_bodies_do_not_crash_the_server(answers, letters):
     for parameter in ('labelSelector', 'fieldSelector', 'continue'):
         path = f'/api/v1/pods?{parameter}={quote(letters, safe="")}'
         assert (await answers('GET', path, {}, b'')).status in {200, 400}

@@ -36,7 +36,7 @@ async def test_a_creator_owns_defaults_but_not_what_admission_adds(api: Any) -> 
     assert not {'.spec', '.spec.priority', '.spec.serviceAccountName'} & owners(pod)['m']
 
 
-async def test_a_write_that_would_only_change_a_managers_time_is_none(api: Any) -> None:
+async def test_a_write_that_would_only_change_a_managed_fields_time_stores_nothing(api: Any) -> None:
     zero = DEPLOYMENT | {'spec': DEPLOYMENT['spec'] | {'paused': False}}
     (entry,) = (await api.patch(f'{DEPLOYMENTS}/d?fieldManager=m', zero, 'apply-patch')).json['metadata'][
         'managedFields'
@@ -63,7 +63,7 @@ async def test_a_conflict_is_found_across_the_versions_of_an_autoscaler(api: Any
     assert refused['message'].endswith('conflict with "a": .spec.targetCPUUtilizationPercentage')
 
 
-async def test_scaling_takes_the_replicas_and_scaling_to_zero_frees_them(api: Any) -> None:
+async def test_scaling_takes_ownership_of_replicas_and_scaling_to_zero_gives_it_up(api: Any) -> None:
     await api.post(f'{DEPLOYMENTS}?fieldManager=creator', DEPLOYMENT)
     for replicas, expected in ((2, ['scaler']), (0, [])):
         scale = await api.patch(f'{DEPLOYMENTS}/d/scale?fieldManager=scaler', {'spec': {'replicas': replicas}})
@@ -132,7 +132,7 @@ async def test_discovery_and_version_have_upstreams_values(api: Any) -> None:
     assert len(bytes.fromhex(version['gitCommit'])) == 20
 
 
-async def test_a_role_that_upstream_lacks_yields_once_to_a_user_who_may_update_it(api: Any) -> None:
+async def test_a_user_who_may_update_roles_can_create_over_an_untouched_kubeling_role_once(api: Any) -> None:
     creator = {'verbs': ['create'], 'apiGroups': ['rbac.authorization.k8s.io'], 'resources': ['clusterroles']}
     await api.post(ROLES, {'metadata': {'name': 'creator'}, 'rules': [creator]})
     for name in ('creator', 'missing'):

@@ -110,7 +110,7 @@ async def test_a_watch_ends_when_it_is_reset_or_too_slow_and_its_connection_stay
         assert (await client.next(frames.HEADERS))[0] == 5
 
 
-async def test_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(world: Any, authority: Any) -> None:
+async def test_http2_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(world: Any, authority: Any) -> None:
     turns, go, began = LoopBudget(lambda: 0), asyncio.Event(), []
 
     async def answer(request: web.BaseRequest) -> web.Response:
@@ -135,7 +135,7 @@ async def test_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(world: A
         await stopping
 
 
-async def test_an_unread_response_and_then_the_idle_connection_end(world: Any, authority: Any) -> None:
+async def test_an_unread_response_and_then_the_idle_connection_time_out(world: Any, authority: Any) -> None:
     async def answer(request: web.BaseRequest) -> web.Response:
         listener._http2.idle_s = 0  # only now, or the connection could be idle before its request
         return web.Response(text='unread')

@@ -144,7 +144,7 @@ async def test_long_urls_do_not_pile_up_in_the_caches_of_decisions(world: Any, m
         assert 0 < sum(len(key[-1]) for key in cached) <= 20_000
 
 
-async def test_a_read_of_a_version_that_never_comes_leaves_nothing_behind(
+async def test_a_read_of_a_future_version_leaves_no_waiter_behind(
     world: Any, api: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr('kapi.storage.cache.FUTURE_WAIT_S', 0.01)

@@ -1,4 +1,4 @@
-"""Connections that never come to the point, too many of them, and whose turn it is to be let in and to be read."""
+"""The listener's limits: slow and surplus connections, and the order in which they are accepted and read."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ async def test_one_connection_too_many_is_closed_at_once():
 HEAD = b'GET / HTTP/1.1\r\nHost: x\r\n'
 
 
-async def test_a_client_that_leaves_within_its_body_is_no_error(caplog: pytest.LogCaptureFixture):
+async def test_a_client_that_disconnects_within_its_body_is_no_error(caplog: pytest.LogCaptureFixture):
     heard = asyncio.Event()
 
     async def answer(request: web.BaseRequest) -> web.Response:
@@ -115,7 +115,7 @@ async def test_a_later_request_that_never_ends_closes_its_connection_too():
     HEAD + b'X Y: z\r\n\r\n',
     b'\x16\x03\x01' + bytes(range(256)) + b'\r\n\r\n',
 ], ids=['url', 'header', 'headers', 'length', 'smuggling', 'name', 'noise'])  # fmt: skip
-async def test_a_head_beyond_all_measure_is_400_and_the_end_of_its_connection(sent: bytes):
+async def test_an_oversized_request_head_gets_400_and_closes_the_connection(sent: bytes):
     async with listening(max_line_size=65_536, max_field_size=65_536) as port, asyncio.timeout(20):
         reader, writer = await asyncio.open_connection('127.0.0.1', port)
         writer.write(sent)
@@ -124,7 +124,7 @@ async def test_a_head_beyond_all_measure_is_400_and_the_end_of_its_connection(se
         writer.close()
 
 
-async def test_many_large_headers_end_a_connection_before_they_are_kept():
+async def test_many_large_headers_close_the_connection_before_they_are_buffered():
     async with listening(max_field_size=65_536) as port, asyncio.timeout(20):
         reader, writer = await asyncio.open_connection('127.0.0.1', port)
         with contextlib.suppress(ConnectionError):
@@ -136,7 +136,7 @@ async def test_many_large_headers_end_a_connection_before_they_are_kept():
         writer.close()
 
 
-async def test_a_large_body_in_small_pieces_is_no_large_head():
+async def test_a_large_body_in_small_pieces_does_not_count_against_the_header_limit():
     async with listening() as port, asyncio.timeout(20):
         reader, writer = await asyncio.open_connection('127.0.0.1', port)
         writer.write(b'POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 3000000\r\n\r\n')
@@ -182,7 +182,7 @@ async def until(heard: list[str], count: int) -> None:
         await asyncio.sleep(0)
 
 
-async def test_of_a_flood_that_comes_at_once_few_are_read_before_a_quiet_client():
+async def test_few_requests_of_a_burst_are_read_before_a_quiet_clients_request():
     turns = LoopBudget(lambda: 0)
     async with crowd(turns, ['flood'] * 60 + ['quiet']) as (heard, writers):
         for writer in writers:  # the quiet one last
@@ -220,7 +220,7 @@ async def test_a_body_that_waits_to_be_read_is_bounded_and_arrives_whole():
     assert sizes == [len(body)] * 36
 
 
-async def test_a_client_that_leaves_while_its_bytes_wait_is_no_loss():
+async def test_clients_that_disconnect_while_their_bytes_are_held_do_not_block_others():
     turns = LoopBudget(lambda: 0)
     async with crowd(turns, ['flood'] * 40) as (heard, writers):
         for writer in writers:
@@ -260,7 +260,7 @@ async def connect(port: int, client: ssl.SSLContext) -> bytes:
     return said
 
 
-async def test_whoever_speaks_no_tls_or_leaves_at_the_door_disturbs_nobody(authority: Any):
+async def test_a_client_that_speaks_no_tls_or_disconnects_early_disturbs_no_other(authority: Any):
     async with door(authority, LoopBudget(lambda: 0)) as (port, client):
         for noise in (REQUEST, b'\x16\x03\x01', b''):
             reader, writer = await asyncio.open_connection('127.0.0.1', port)
@@ -272,7 +272,7 @@ async def test_whoever_speaks_no_tls_or_leaves_at_the_door_disturbs_nobody(autho
         assert await connect(port, client)
 
 
-async def test_connections_that_never_shake_hands_keep_nobody_out(authority: Any):
+async def test_connections_that_never_finish_the_handshake_do_not_block_others(authority: Any):
     async with door(authority, LoopBudget(lambda: 0)) as (port, client):
         silent = [await asyncio.open_connection('127.0.0.1', port) for _ in range(3 * HANDSHAKES)]
         assert await connect(port, client)
@@ -281,7 +281,7 @@ async def test_connections_that_never_shake_hands_keep_nobody_out(authority: Any
             writer.transport.abort()
 
 
-async def test_connections_that_come_at_once_are_let_in_by_turns(authority: Any):
+async def test_a_burst_of_connections_is_accepted_in_turns(authority: Any):
     turns = LoopBudget(lambda: 0)
     order: list[str] = []
     turn = turns.arrivals.turn
@@ -305,7 +305,7 @@ async def test_connections_that_come_at_once_are_let_in_by_turns(authority: Any)
     assert all(pair != ('connection', 'connection') for pair in pairwise(order[:last]))
 
 
-async def test_connections_that_still_wait_when_the_door_closes_are_closed_with_it(authority: Any):
+async def test_connections_that_wait_to_be_accepted_are_closed_with_the_listener(authority: Any):
     turns = LoopBudget(lambda: 0)
     waiting, never = asyncio.Event(), asyncio.Event()
 

@@ -10,7 +10,7 @@ from kapi.server.openapiv2 import v2_schema
 KINDS, PRESERVE = 'x-kubernetes-group-version-kind', 'x-kubernetes-preserve-unknown-fields'
 
 
-async def test_every_operation_has_a_definition_and_the_name_that_the_official_client_was_made_from(api):
+async def test_every_operation_has_a_definition_and_the_id_that_the_official_client_uses(api):
     answer = await api.get('/openapi/v2')
     definitions = answer.json['definitions']
     assert set(re.findall('"#/definitions/([^"]+)', answer.text)) <= definitions.keys()
@@ -35,5 +35,5 @@ async def test_every_operation_has_a_definition_and_the_name_that_the_official_c
     ({'x-kubernetes-int-or-string': True}, {'x-kubernetes-int-or-string': True}),
     ({'required': ['a'], 'properties': {'a': {'type': 'string', 'nullable': True}}}, {'properties': {'a': {}}}),
 ])  # fmt: skip
-def test_what_would_make_kubectl_refuse_valid_objects_is_left_out(schema, published):
+def test_schema_parts_that_would_make_kubectl_refuse_valid_objects_are_left_out(schema, published):
     assert v2_schema(schema) == published

@@ -24,7 +24,7 @@ def pod(name: str = 'p') -> dict[str, Any]:
     return {'metadata': {'name': name}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
 
 
-async def test_a_binding_opens_and_its_removal_closes(world: Any, api: Any) -> None:
+async def test_a_role_binding_grants_access_until_it_is_deleted(world: Any, api: Any) -> None:
     bob = await world.user('bob')
     assert (await bob.get(PODS)).status == 403
     await api.post(f'{RBAC}/namespaces/default/roles', role('list'))
@@ -46,7 +46,7 @@ async def test_the_default_roles_are_there_and_aggregate(world: Any, api: Any) -
     assert (await eve.get(f'{RBAC}/namespaces/default/roles')).status == 403
 
 
-async def test_nobody_grants_what_they_do_not_hold(world: Any, api: Any) -> None:
+async def test_a_user_cannot_grant_rights_that_they_do_not_hold(world: Any, api: Any) -> None:
     await api.post(f'{RBAC}/namespaces/default/rolebindings', binding('adm', 'admin', 'ClusterRole'))
     await api.get('/api/v1/pods')
     adm = await world.user('adm')
@@ -60,7 +60,7 @@ async def test_nobody_grants_what_they_do_not_hold(world: Any, api: Any) -> None
     assert bound.status == 403
 
 
-async def test_reviews_answer_what_the_authorizers_say(world: Any, api: Any) -> None:
+async def test_access_reviews_report_the_authorizers_decisions(world: Any, api: Any) -> None:
     url = '/apis/authorization.k8s.io/v1/subjectaccessreviews'
     attributes = {'verb': 'list', 'resource': 'pods', 'namespace': 'default'}
     asked = {'spec': {'user': 'bob', 'resourceAttributes': attributes}}
@@ -138,7 +138,7 @@ async def running_pod(api: Any, *, ready: bool) -> None:
         (None, True, 1, 429),
     ],
 )
-async def test_a_pod_that_is_not_ready_may_go_without_a_permission(api, policy, ready, healthy, answer):
+async def test_an_unready_pod_can_be_evicted_without_using_the_budget(api, policy, ready, healthy, answer):
     """Source: pkg/registry/core/pod/storage/eviction.go."""
     await running_pod(api, ready=ready)
     spec = {'minAvailable': 1, 'selector': {'matchLabels': {'app': 'x'}}}
@@ -151,7 +151,7 @@ async def test_a_pod_that_is_not_ready_may_go_without_a_permission(api, policy, 
     assert (await api.get(f'{BUDGETS}/b')).json['status'].get('disruptedPods') is None
 
 
-async def test_an_eviction_of_one_version_of_a_pod_is_carried_out(api):
+async def test_an_eviction_with_a_version_precondition_is_carried_out(api):
     await running_pod(api, ready=True)
     version = (await api.get(f'{PODS}/p')).json['metadata']['resourceVersion']
     eviction = {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': 'p'}}
@@ -255,7 +255,7 @@ async def attempt(client: Any, method: str, path: str, body: Any) -> Any:
     return await client.call(method, path, body)
 
 
-async def test_no_way_leads_to_more_than_one_holds(world: Any, api: Any) -> None:
+async def test_no_write_of_roles_or_bindings_escalates_privileges(world: Any, api: Any) -> None:
     """Eve may write all roles and bindings, and read pods."""
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'robot'}})
     for role in (cluster_role('mine', READER, WRITES), cluster_role('strong', ALL), cluster_role('gatherer', **GATHER)):
@@ -277,7 +277,7 @@ async def test_no_way_leads_to_more_than_one_holds(world: Any, api: Any) -> None
     assert (await eve.get('/api/v1/namespaces/default/secrets')).status == 403
 
 
-async def test_escalate_and_bind_lift_the_limit_by_name(world: Any, api: Any) -> None:
+async def test_the_verbs_escalate_and_bind_allow_escalation_for_the_named_roles(world: Any, api: Any) -> None:
     lifted = [
         {'verbs': ['escalate'], 'apiGroups': ['rbac.authorization.k8s.io'], 'resources': ['clusterroles'],
          'resourceNames': ['named']},

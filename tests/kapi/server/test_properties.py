@@ -237,7 +237,7 @@ def _keyed(value: Any, node: Node, rng: random.Random, key: str = 'merge_key') -
 
 
 def _comparable(value: Any) -> Any:
-    """Without the order of lists, which merging is free to choose."""
+    """The value with its lists sorted, because merging is free to choose their order."""
     if isinstance(value, dict):
         return {k: _comparable(v) for k, v in value.items()}
     return sorted(json.dumps(_comparable(v), sort_keys=True) for v in value) if isinstance(value, list) else value
@@ -259,7 +259,7 @@ def test_strategic_merge_agrees_with_a_slow_reference(kind):
 
 
 @pytest.mark.parametrize('kind', MERGED, ids=lambda k: str(k.resource))
-def test_an_apply_leaves_just_what_it_says_of_what_it_owned(kind):
+def test_a_second_apply_replaces_exactly_the_fields_of_the_first(kind):
     rng, root = random.Random(7), schema_for(kind.resource).root
     who = Manager('m', 'Apply', kind.resource.api_version)
     for _ in range(100):
@@ -270,7 +270,7 @@ def test_an_apply_leaves_just_what_it_says_of_what_it_owned(kind):
 
 
 def _applied(obj: Obj) -> Obj:
-    """What one applies: a name, and neither status nor what the server sets."""
+    """The object as a client applies it: with a name, but without status or server-set fields."""
     kept = {k: v for k, v in (obj.get('metadata') or {}).items() if k in {'labels', 'annotations', 'finalizers'}}
     own = {k: v for k, v in obj.items() if k not in {'apiVersion', 'kind', 'status'}}
     return {**own, 'metadata': {**kept, 'name': 'x'}}

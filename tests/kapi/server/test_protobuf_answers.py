@@ -61,7 +61,7 @@ def test_the_first_alternative_that_a_route_can_send_is_chosen(accept, options, 
         assert negotiate(accept, **options).media == media
 
 
-async def test_objects_lists_reviews_and_statuses_say_what_json_says(api):
+async def test_protobuf_objects_lists_reviews_and_statuses_equal_their_json(api):
     for name in 'abc':
         made = await ask(api, CM, method='POST', body={'metadata': {'name': name}, 'data': {'k': name * 100_000}})
         assert (*made[:2], decode(made[2])) == (201, PROTOBUF, (await api.get(f'{CM}/{name}')).json)
@@ -106,7 +106,7 @@ async def test_a_change_is_encoded_once_for_all_watchers(api, monkeypatch):
     assert encoded == [made]
 
 
-async def test_of_a_custom_resource_only_the_metadata_are_sent_as_protobuf(world, api):
+async def test_a_custom_resource_is_sent_as_protobuf_only_as_metadata(world, api):
     async with acting(world.server):
         custom = Custom(api)
         await custom.declare(definition())

@@ -25,7 +25,7 @@ async def test_the_version_is_made_of_plain_numbers(api: Any) -> None:
     assert (version['major'], version['minor']) == ('1', '33')
 
 
-async def test_legacy_discovery_names_foreign_subresources(api: Any) -> None:
+async def test_legacy_discovery_names_the_group_of_subresources_from_other_groups(api: Any) -> None:
     assert (await api.get('/api')).json['kind'] == 'APIVersions'
     resources = {r['name']: r for r in (await api.get('/apis/apps/v1')).json['resources']}
     assert resources['deployments']['shortNames'] == ['deploy']
@@ -43,7 +43,7 @@ async def test_aggregated_discovery_answers_the_version_asked_and_revalidates(ap
     assert (again.status, again.text) == (304, '')
 
 
-async def test_openapi_tells_kubectl_what_it_looks_for(api: Any) -> None:
+async def test_openapi_has_what_kubectl_looks_for(api: Any) -> None:
     index = (await api.get('/openapi/v3')).json['paths']
     url = index['apis/apps/v1']['serverRelativeURL']
     document = await api.get(url)
@@ -59,7 +59,7 @@ async def test_openapi_tells_kubectl_what_it_looks_for(api: Any) -> None:
     assert (port['type'], port['format']) == ('string', 'int-or-string')
 
 
-async def test_health_answers_everybody(world: Any) -> None:
+async def test_health_endpoints_answer_anonymous_users(world: Any) -> None:
     anonymous = await world.user()
     assert (await anonymous.get('/readyz')).text == 'ok'
     assert '[+]storage ok' in (await anonymous.get('/readyz?verbose')).text
@@ -127,7 +127,7 @@ async def test_unknown_fields_warn_or_refuse_as_asked(api: Any) -> None:
     assert 'Warning' not in ignored.headers
 
 
-async def test_many_unknown_fields_are_told_in_part(api: Any) -> None:
+async def test_warnings_about_many_unknown_fields_are_truncated(api: Any) -> None:
     body = {'metadata': {'name': 'u'}, **{f'k{i}': i for i in range(50_000)}}
     warned = await api.post(f'{CM}?dryRun=All', body)
     assert warned.status == 201
@@ -140,7 +140,7 @@ async def test_many_unknown_fields_are_told_in_part(api: Any) -> None:
     assert strict.json['message'].count('unknown field') == 100
 
 
-async def test_versions_are_plain_numbers_and_parameters_few(api: Any) -> None:
+async def test_a_malformed_resource_version_and_too_many_parameters_get_400(api: Any) -> None:
     for version, why in (('%D9%A1', 'invalid syntax'), ('1e3', 'invalid syntax'), ('9' * 20, 'value out of range')):
         refused = await api.get(f'{CM}?resourceVersion={version}')
         assert (refused.status, refused.json['reason']) == (400, 'BadRequest')
@@ -153,7 +153,7 @@ async def test_versions_are_plain_numbers_and_parameters_few(api: Any) -> None:
     )
 
 
-async def test_a_refusal_tells_a_thousand_causes_at_most(api: Any) -> None:
+async def test_a_refusal_lists_at_most_a_thousand_causes(api: Any) -> None:
     labels = {f'k_{i}!': 'v' for i in range(5_000)}
     refused = await api.post(CM, {'metadata': {'name': 'l', 'labels': labels}})
     assert (refused.status, len(refused.json['details']['causes'])) == (422, 1_000)
@@ -171,7 +171,7 @@ async def test_an_invalid_object_lists_its_causes(api: Any) -> None:
 # — patches —
 
 
-async def test_every_kind_of_patch(api: Any) -> None:
+async def test_merge_json_and_strategic_patches_all_work(api: Any) -> None:
     await api.post(CM, config_map())
     merged = await api.patch(f'{CM}/x', {'data': {'b': '1', 'a': None}})
     assert merged.json['data'] == {'b': '1'}
@@ -240,7 +240,7 @@ async def test_updates_are_recorded_by_manager(api: Any) -> None:
 # — who may what —
 
 
-async def test_strangers_are_refused_in_upstreams_words(world: Any) -> None:
+async def test_anonymous_users_are_refused_with_upstreams_messages(world: Any) -> None:
     bob = await world.user('bob', 'dev')
     refused = await bob.post(CM, config_map())
     assert (refused.status, refused.json['message']) == (
@@ -251,7 +251,7 @@ async def test_strangers_are_refused_in_upstreams_words(world: Any) -> None:
     assert (await bob.get('/metrics')).json['message'] == 'forbidden: User "bob" cannot get path "/metrics"'
 
 
-async def test_a_bearer_token_that_nobody_knows_is_401(world: Any) -> None:
+async def test_an_unknown_bearer_token_gets_401(world: Any) -> None:
     refused = await (await world.user()).get(CM, headers={'Authorization': 'Bearer x'})
     assert (refused.status, refused.json['message']) == (401, 'Unauthorized')
 
@@ -263,7 +263,7 @@ async def test_impersonation_needs_permission_and_takes_effect(world: Any, api: 
     assert 'cannot impersonate' in (await bob.get(CM, headers={'Impersonate-User': 'admin'})).json['message']
 
 
-async def test_components_may_what_they_need(world: Any) -> None:
+async def test_each_component_has_the_rights_that_it_needs_and_no_more(world: Any) -> None:
     manager = await world.user('system:kube-controller-manager')
     assert (await manager.post(CM, config_map())).status == 201
     scheduler = await world.user('system:kube-scheduler')
@@ -274,7 +274,7 @@ async def test_components_may_what_they_need(world: Any) -> None:
     assert (await node.delete(f'{CM}/x')).status == 403
 
 
-async def test_too_many_requests_are_told_to_come_back(serve: Any) -> None:
+async def test_too_many_requests_get_429_with_retry_after(serve: Any) -> None:
     async with serve(max_requests_inflight=1) as world:
         api = await world.user('admin', 'system:masters')
         world.server.in_flight.counts['readOnly'] = 1

@@ -66,7 +66,7 @@ async def application(request: web.BaseRequest) -> web.Response:
 
 @pytest.fixture
 async def prefix(api: Any) -> AsyncIterator[str]:
-    """Of a pod whose name begins like the subresource's."""
+    """The proxy path of a pod whose name begins with `proxy`."""
     runner = web.ServerRunner(web.Server(application), access_log=None)
     await runner.setup()
     await web.TCPSite(runner, '127.0.0.1', 0).start()
@@ -77,7 +77,7 @@ async def prefix(api: Any) -> AsyncIterator[str]:
     await runner.cleanup()
 
 
-async def test_a_browser_stays_behind_the_proxy(api: Any, prefix: str) -> None:
+async def test_a_browsers_redirects_and_links_stay_behind_the_proxy(api: Any, prefix: str) -> None:
     async with api.session.get(f'{api.base}{prefix}?a=b') as reply:
         hops = [(r.status, r.headers['Location']) for r in reply.history]
         assert hops == [(301, f'{prefix}/?a=b'), (302, f'{prefix}/login?a=b')]
@@ -89,7 +89,7 @@ async def test_a_browser_stays_behind_the_proxy(api: Any, prefix: str) -> None:
             assert await reply.read() == body
 
 
-async def test_the_application_learns_how_it_was_reached(api: Any, prefix: str) -> None:
+async def test_the_proxied_application_gets_forwarding_headers(api: Any, prefix: str) -> None:
     url = URL(f'{api.base}{prefix}/a%2Fb//proxy/?c=%20', encoded=True)
     async with api.session.get(url, headers={'Impersonate-User': 'x', 'Impersonate-Group': 'system:masters'}) as reply:
         seen = await reply.json()

@@ -175,7 +175,7 @@ async def test_every_verb_resource_scope_and_subject_is_decided_as_a_slow_refere
 MATRIX = tuple(matrix())
 
 
-async def test_an_answer_counts_for_its_own_name_and_until_a_role_changes() -> None:
+async def test_a_cached_decision_holds_only_for_its_object_name_and_until_a_role_changes() -> None:
     role = {'rules': [{'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods'], 'resourceNames': ['*', 'x']}]}
     binding = {'roleRef': {'kind': 'ClusterRole', 'name': 'r'}, 'subjects': [{'kind': 'User', 'name': 'u'}]}
     rbac = make([(f'{GROUP}clusterroles/r', role), (f'{GROUP}clusterrolebindings/b', binding)])
@@ -193,7 +193,7 @@ async def test_an_answer_counts_for_its_own_name_and_until_a_role_changes() -> N
     assert await allowed('y')
 
 
-async def test_a_permission_names_the_binding_the_role_and_the_subject_that_gave_it() -> None:
+async def test_an_allow_reason_names_the_binding_the_role_and_the_subject() -> None:
     def bound(kind: str, name: str, *subjects: dict[str, str]) -> dict[str, Any]:
         return {'roleRef': {'kind': kind, 'name': name}, 'subjects': [*subjects]}
 
@@ -237,7 +237,7 @@ async def test_aggregated_roles_and_service_accounts_count() -> None:
     assert (await rbac.decide(Attributes(account, 'get', resource='pods', namespace='b'))).verdict == 'no opinion'
 
 
-def test_nobody_can_hand_out_more_than_they_hold() -> None:
+def test_the_escalation_check_finds_every_rule_that_the_user_does_not_hold() -> None:
     held = [Rule(('get', 'list'), ('',), ('pods',))]
     assert not list(uncovered([Rule(('get',), ('',), ('pods',), ('x',))], held))
     assert list(uncovered([Rule(('get', 'delete'), ('',), ('pods',))], held)) == [Rule(('delete',), ('',), ('pods',))]
@@ -245,7 +245,7 @@ def test_nobody_can_hand_out_more_than_they_hold() -> None:
     assert not list(uncovered([Rule(('*',), ('*',), ('*',))], [Rule(('*',), ('*',), ('*',))]))
 
 
-async def test_a_role_may_gather_through_another_that_gathers_and_circles_end() -> None:
+async def test_role_aggregation_is_transitive_and_survives_cycles() -> None:
     def gathering(label: str, **more: Any) -> dict[str, Any]:
         return {'aggregationRule': {'clusterRoleSelectors': [{'matchLabels': {'to': label}}]}, **more}
 
@@ -267,7 +267,7 @@ async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number
     cache, prefix = world.server.cache, '/registry/rbac.authorization.k8s.io'
 
     async def cpu_s(count: int) -> float:
-        """Of a user's first request, and of the check that the user may grant the same rules."""
+        """The CPU time of a user's first request, and of the check that the user may grant the same rules."""
         meta, user = {'name': str(count)}, User(str(count), ())
         rules = [
             {'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods'], 'resourceNames': [f'p{i}']}

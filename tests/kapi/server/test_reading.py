@@ -37,7 +37,7 @@ async def test_an_empty_list_has_items(api: Any) -> None:
     assert (await api.get('/api/v1/namespaces/kube-public/secrets')).json['items'] == []
 
 
-async def test_selectors_choose(api: Any) -> None:
+async def test_label_and_field_selectors_filter_a_list(api: Any) -> None:
     await fill(api, 'a', 'b', tier='x')
     await fill(api, 'c', tier='y')
     assert names_of(await api.get(f'{CM}?labelSelector=tier%20in%20(x)')) == ['a', 'b']
@@ -47,18 +47,18 @@ async def test_selectors_choose(api: Any) -> None:
 
 
 @pytest.mark.parametrize('query', ['labelSelector=a%3Db%3Dc', 'fieldSelector=spec.nope%3D1', 'limit=x', 'continue=zz'])
-async def test_what_cannot_be_understood_is_400(api: Any, query: str) -> None:
+async def test_a_malformed_list_parameter_gets_400(api: Any, query: str) -> None:
     assert (await api.get(f'{CM}?{query}')).status == 400
 
 
-async def test_a_limit_below_zero_is_none_and_one_beyond_64_bits_is_refused(api: Any) -> None:
+async def test_a_negative_limit_is_ignored_and_one_beyond_64_bits_is_refused(api: Any) -> None:
     await fill(api, *'abc')
     assert names_of(await api.get(f'{CM}?limit=-1')) == list('abc')
     refused = await api.get(f'{CM}?limit={"9" * 30}')
     assert (refused.status, 'value out of range' in refused.json['message']) == (400, True)
 
 
-async def test_pages_join_to_the_first_pages_state(api: Any) -> None:
+async def test_all_pages_show_the_state_at_the_first_page(api: Any) -> None:
     await fill(api, *'abcde')
     first = (await api.get(f'{CM}?limit=2')).json
     assert first['metadata']['remainingItemCount'] == 3
@@ -73,7 +73,7 @@ async def test_pages_join_to_the_first_pages_state(api: Any) -> None:
     assert found == list('abcde')
 
 
-async def test_an_expired_page_is_410_with_a_token_to_go_on(api: Any, monkeypatch: Any) -> None:
+async def test_an_expired_page_gets_410_with_a_token_to_continue(api: Any, monkeypatch: Any) -> None:
     await fill(api, *'abcd')
     token = (await api.get(f'{CM}?limit=2')).json['metadata']['continue']
     monkeypatch.setattr('kapi.storage.memory.LOG_EVENTS_MAX', 4)
@@ -88,7 +88,7 @@ async def test_an_expired_page_is_410_with_a_token_to_go_on(api: Any, monkeypatc
     assert exact.json['metadata'] == {}
 
 
-async def test_a_page_has_the_version_of_its_list_and_takes_no_other(api: Any) -> None:
+async def test_a_continue_token_cannot_be_combined_with_a_resource_version(api: Any) -> None:
     await fill(api, *'abc')
     token = (await api.get(f'{CM}?limit=2')).json['metadata']['continue']
     assert names_of(await api.get(f'{CM}?limit=2&continue={token}&resourceVersion=0')) == ['c']
@@ -97,14 +97,14 @@ async def test_a_page_has_the_version_of_its_list_and_takes_no_other(api: Any) -
     assert refused.json['message'] == 'specifying resource version is not allowed when using continue'
 
 
-async def test_a_version_ahead_is_504_with_its_cause(api: Any, monkeypatch: Any) -> None:
+async def test_a_future_resource_version_gets_504_with_its_cause(api: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr('kapi.storage.cache.FUTURE_WAIT_S', 0.01)
     ahead = await api.get(f'{CM}?resourceVersion=1000000')
     assert (ahead.status, ahead.json['reason']) == (504, 'Timeout')
     assert ahead.json['details']['causes'][0]['reason'] == 'ResourceVersionTooLarge'
 
 
-async def test_exact_versions_and_senseless_combinations(api: Any) -> None:
+async def test_an_exact_match_lists_that_version_and_needs_a_resource_version(api: Any) -> None:
     made = await fill(api, 'a', 'b')
     rv = made[0]['metadata']['resourceVersion']
     assert names_of(await api.get(f'{CM}?resourceVersion={rv}&resourceVersionMatch=Exact')) == ['a']
@@ -122,7 +122,7 @@ async def test_a_table_has_a_cell_for_every_column(api: Any) -> None:
     assert (await api.get(f'{CM}?includeObject=What', headers=TABLE)).status == 400
 
 
-async def test_a_table_of_flow_schemas_has_the_first_to_match_first(api: Any) -> None:
+async def test_a_table_of_flow_schemas_is_sorted_by_matching_precedence(api: Any) -> None:
     path = '/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas'
     rows = [r['cells'] for r in (await api.get(path, headers=TABLE)).json['rows']]
     ranks = [(r[2], r[0]) for r in rows]
@@ -130,7 +130,7 @@ async def test_a_table_of_flow_schemas_has_the_first_to_match_first(api: Any) ->
     assert ranks != sorted(ranks, key=lambda rank: rank[1])
 
 
-async def test_metadata_only_and_what_nobody_serves(api: Any) -> None:
+async def test_a_list_can_be_metadata_only_and_unsupported_media_types_get_406(api: Any) -> None:
     await fill(api, 'a')
     partial = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1'
     listed = (await api.get(CM, headers={'Accept': partial})).json
@@ -140,7 +140,7 @@ async def test_metadata_only_and_what_nobody_serves(api: Any) -> None:
     assert (await api.get(CM, headers={'Accept': 'text/html'})).status == 406
 
 
-async def test_yaml_goes_in_and_out(api: Any) -> None:
+async def test_yaml_is_accepted_and_served(api: Any) -> None:
     body = b'metadata:\n  name: "y"\ndata:\n  when: "2020-01-01"\n'
     made = await api.post(CM, body, content_type='application/yaml')
     assert made.status == 201
@@ -148,7 +148,7 @@ async def test_yaml_goes_in_and_out(api: Any) -> None:
     assert 'name: "y"' in read.text
 
 
-async def test_people_get_indented_json_and_programs_do_not(api: Any) -> None:
+async def test_interactive_clients_get_indented_json_and_programs_do_not(api: Any) -> None:
     await fill(api, 'a')
     curl = {'User-Agent': 'curl/8.5.0'}
     for path, headers, indented in (
@@ -159,7 +159,7 @@ async def test_people_get_indented_json_and_programs_do_not(api: Any) -> None:
         assert reply.json['kind'] in {'ConfigMap', 'Status'}
 
 
-async def test_a_large_list_is_compressed_for_those_who_ask(api: Any) -> None:
+async def test_a_large_list_is_compressed_if_the_client_accepts_gzip(api: Any) -> None:
     await api.post(CM, {'metadata': {'name': 'big'}, 'data': {'x': 'y' * 200_000}})
     reply = await api.get(CM, headers={'Accept-Encoding': 'gzip'})
     assert reply.headers['Content-Encoding'] == 'gzip'
@@ -167,7 +167,7 @@ async def test_a_large_list_is_compressed_for_those_who_ask(api: Any) -> None:
 
 
 @pytest.mark.parametrize('encoding', ['identity', 'gzip'])
-async def test_a_list_sent_bit_by_bit_is_the_same_list(api: Any, encoding: str) -> None:
+async def test_a_list_sent_in_chunks_equals_the_whole_list(api: Any, encoding: str) -> None:
     names = [f'part-{i:02}' for i in range(20)]
     for name in names:
         await api.post(CM, {'metadata': {'name': name}, 'data': {'x': name * 6_000}})
@@ -207,7 +207,7 @@ async def test_each_piece_of_a_long_answer_takes_a_place_in_a_turn(world: Any, a
 # — watches —
 
 
-async def test_a_watch_from_a_list_tells_what_happened_since(api: Any) -> None:
+async def test_a_watch_from_a_lists_version_sends_the_changes_since(api: Any) -> None:
     await fill(api, 'a')
     rv = (await api.get(CM)).json['metadata']['resourceVersion']
     async with api.watch(f'{CM}?watch=true&resourceVersion={rv}') as event:
@@ -221,7 +221,7 @@ async def test_a_watch_from_a_list_tells_what_happened_since(api: Any) -> None:
     assert versions == sorted(set(versions))
 
 
-async def test_a_watch_without_a_version_begins_with_what_is_there(api: Any) -> None:
+async def test_a_watch_without_a_version_begins_with_the_existing_objects(api: Any) -> None:
     await fill(api, 'a', 'b')
     async with api.watch(f'{CM}?watch=1') as event:
         assert [(await event())['object']['metadata']['name'] for _ in range(2)] == ['a', 'b']
@@ -240,7 +240,7 @@ async def test_leaving_a_selector_is_a_deletion_with_the_new_version(api: Any) -
     assert left['object']['metadata']['resourceVersion'] == changed['metadata']['resourceVersion']
 
 
-async def test_a_start_too_far_back_is_an_error_event_in_the_stream(api: Any, monkeypatch: Any) -> None:
+async def test_a_watch_from_a_compacted_version_gets_an_error_event(api: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr('kapi.storage.history.HISTORY_EVENTS_MAX', 3)
     await fill(api, *'abcdefgh')
     async with api.watch(f'{CM}?watch=1&resourceVersion=1') as event:
@@ -290,7 +290,7 @@ async def test_a_table_watch_sends_tables(api: Any) -> None:
     assert told['object']['rows'][0]['cells'][0] == 'a'
 
 
-async def test_a_browser_watches_over_a_web_socket_with_a_message_an_event(world: Any, api: Any) -> None:
+async def test_a_websocket_watch_sends_one_message_per_event(world: Any, api: Any) -> None:
     await fill(api, 'a', 'b')
     url, protocol = f'{api.base}{CM}?watch=1', 'base64.binary.k8s.io'
     async with api.session.ws_connect(url, protocols=(protocol,)) as socket:
@@ -328,7 +328,7 @@ async def test_one_object_can_be_watched_by_name(api: Any) -> None:
         assert (await event())['object']['metadata']['name'] == 'b'
 
 
-async def test_many_watchers_see_one_order(api: Any) -> None:
+async def test_many_watchers_see_events_in_the_same_order(api: Any) -> None:
     async def follow() -> list[str]:
         async with api.watch(f'{CM}?watch=1&resourceVersion=0') as event:
             started.release()
@@ -344,8 +344,8 @@ async def test_many_watchers_see_one_order(api: Any) -> None:
     assert all(r == first for r in rest)
 
 
-async def test_servers_on_one_store_tell_one_story(serve: Any, env: Any) -> None:
-    """What one has acknowledged the other lists at once; a watch goes on at the other where the first one ended."""
+async def test_servers_on_one_store_give_consistent_lists_and_watches(serve: Any, env: Any) -> None:
+    """A write that one server has acknowledged is listed by the other at once, and a watch can resume at the other."""
     storage = open_storage('memory://', env)
     async with serve(storage) as one, serve(storage) as two:
         apis = [await w.user('admin', 'system:masters') for w in (one, two)]

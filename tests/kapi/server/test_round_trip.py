@@ -17,7 +17,7 @@ from kapi.schemas import protoencode, schema_for
 from kcore.meta.schema import Node
 
 STORED = [k for k in (*KINDS, *GOVERNING) if k.resource.plural != 'customresourcedefinitions']
-"""A definition's schema is a language of its own; tests/kapi/crd have it."""
+"""The kinds under test. CRDs are left to tests/kapi/crd, because their schema is a language of its own."""
 UNKEPT = {
     '.stringData': 'becomes data',
     '.data.a': 'stringData wins',
@@ -68,7 +68,7 @@ def unchecked(api, world, monkeypatch):
 
 
 @pytest.mark.parametrize('kind', STORED, ids=lambda k: f'{k.resource}')
-async def test_what_is_written_comes_back(unchecked, kind):
+async def test_every_written_field_is_read_back_unchanged(unchecked, kind):
     api, r = unchecked, kind.resource
     sent = filled(schema_for(r).root) | {'apiVersion': r.api_version, 'kind': r.kind}
     status = sent.pop('status', None)

@@ -1,4 +1,4 @@
-"""What a person gets wrong in the server's settings is told in a sentence that names the file or the flag."""
+"""A mistake in the server's settings is reported in a sentence that names the file or the flag."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def test_a_file_that_cannot_be_used_is_named(
         await run(settings(authority, **{setting: file}), Env.real(), lambda: None)
 
 
-async def test_a_bad_authority_of_an_identity_provider_is_named(authority: Any, tmp_path: Path) -> None:
+async def test_a_bad_oidc_ca_file_is_named(authority: Any, tmp_path: Path) -> None:
     file = tmp_path / 'x'
     file.write_text('x')
     provider = {'oidc_issuer_url': 'https://x', 'oidc_client_id': 'c', 'oidc_ca_file': file}
@@ -59,7 +59,7 @@ async def test_a_bad_authority_of_an_identity_provider_is_named(authority: Any, 
 
 
 @pytest.mark.parametrize('flag', ['audit_policy_file', 'service_account_key_file'])
-def test_flags_that_mean_nothing_alone_are_refused(authority: Any, tmp_path: Path, flag: str) -> None:
+def test_flags_that_need_another_flag_are_refused_alone(authority: Any, tmp_path: Path, flag: str) -> None:
     with pytest.raises(ValueError, match=f'{flag.replace("_", "-")} needs '):
         settings(authority, **{flag: (tmp_path,) if flag.startswith('service') else tmp_path})
 

@@ -114,7 +114,7 @@ async def test_logs_are_passed_through_with_our_own_certificate(api: Any, agent:
         ('container=a&previous=true', 'previous terminated container "a" in pod "p" not found'),
     ],
 )
-async def test_what_cannot_be_read_is_said(api: Any, query: str, message: str) -> None:
+async def test_an_invalid_log_request_gets_400_with_the_reason(api: Any, query: str, message: str) -> None:
     await run_pod(api)
     refused = await api.get(f'{PODS}/p/log?{query}')
     assert (refused.status, refused.json['message']) == (400, message)
@@ -136,7 +136,7 @@ async def test_a_browser_reads_logs_from_a_web_socket(api: Any, protocols: Any, 
     assert b''.join(b64decode(d) if isinstance(d, str) else d for d in got) == whole
 
 
-async def test_a_web_socket_that_speaks_no_protocol_of_ours_is_refused(api: Any) -> None:
+async def test_a_websocket_with_an_unsupported_subprotocol_is_refused(api: Any) -> None:
     await run_pod(api)
     with pytest.raises(aiohttp.WSServerHandshakeError, match='400'):
         await api.session.ws_connect(f'{api.base}{PODS}/p/log?container=a', protocols=('soap',))
@@ -157,7 +157,7 @@ async def test_exec_joins_two_web_sockets(api: Any, agent: Any) -> None:
     assert agent.seen[-1][0] == '/exec/default/p/a'
 
 
-async def test_streams_beyond_the_bound_are_asked_to_come_again_and_ended_ones_do_not_count(
+async def test_streams_beyond_the_limit_get_429_and_ended_ones_do_not_count(
     api: Any, agent: Any, monkeypatch: Any
 ) -> None:
     monkeypatch.setattr('kapi.server.tunnel.STREAMS_MAX', 1)
@@ -180,7 +180,7 @@ async def test_exec_without_an_upgrade_is_400(api: Any) -> None:
 
 
 async def ask_for_spdy(api: Any, authority: Any, path: str) -> Any:
-    """As kubectl before 1.30: a POST, with the protocols in headers of their own."""
+    """Request an upgrade as kubectl before 1.30 does: a POST, with each protocol in its own header."""
     url = URL(f'{api.base}{PODS}/{path}')
     headers = [('Host', 'x'), ('Connection', 'Upgrade'), ('Upgrade', 'SPDY/3.1'), ('Content-Length', '0')]
     headers += [('X-Stream-Protocol-Version', p) for p in ('v4.channel.k8s.io', 'v3.channel.k8s.io')]
@@ -205,14 +205,14 @@ async def test_a_spdy_connection_is_passed_on_byte_for_byte(api: Any, agent: Any
     answer.connection.close()
 
 
-async def test_what_the_agent_says_instead_of_upgrading_reaches_the_client(api: Any, authority: Any) -> None:
+async def test_the_agents_refusal_of_an_upgrade_reaches_the_client(api: Any, authority: Any) -> None:
     await run_pod(api)
     answer = await ask_for_spdy(api, authority, 'p/exec?command=cat&container=b&stdout=true')
     assert (answer.status, await answer.body(1000)) == (404, b'container not found ("b")')
     answer.connection.close()
 
 
-async def test_an_agent_that_is_not_there_is_said(api: Any, authority: Any) -> None:
+async def test_an_unreachable_agent_is_reported(api: Any, authority: Any) -> None:
     await run_pod(api)
     gone = {'daemonEndpoints': {'kubeletEndpoint': {'Port': 1}}}
     await api.patch('/api/v1/nodes/n1/status', {'status': gone})

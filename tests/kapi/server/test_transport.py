@@ -92,7 +92,7 @@ async def test_a_handshake_that_never_starts_times_out(authority):
             await connect(None)
 
 
-async def test_a_forged_record_ends_the_connection(authority):
+async def test_a_forged_tls_record_ends_the_connection(authority):
     async with accepting(authority) as (_, client, connect):
         duplex, _, writer = await connect(client)
         with writer.get_extra_info('socket').dup() as raw:

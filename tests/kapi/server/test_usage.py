@@ -1,4 +1,4 @@
-"""metrics.k8s.io: the node agents' figures, whoever asks; here small HTTPS servers play the agents."""
+"""metrics.k8s.io serves the node agents' figures. Small HTTPS servers play the agents here."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ async def test_pods_are_chosen_by_namespace_and_selectors(world: Any) -> None:
         ('nodes/none', 'nodes "none" not found'),
     ],
 )
-async def test_what_has_no_figures_is_not_found(world: Any, path: str, message: str) -> None:
+async def test_an_object_without_metrics_is_not_found(world: Any, path: str, message: str) -> None:
     found = await world.api.get(f'{GROUP}/{path}')
     assert (found.status, found.json['message']) == (404, message)
 
@@ -146,7 +146,7 @@ async def test_tables_and_partial_metadata_are_served_too(world: Any) -> None:
     assert (await world.api.get(f'{GROUP}/nodes', headers=partial)).json['items'][0]['metadata']['name'] == 'n1'
 
 
-async def test_nothing_can_be_written_or_watched(world: Any) -> None:
+async def test_metrics_cannot_be_written_or_watched(world: Any) -> None:
     for method, path in (('POST', 'namespaces/default/pods'), ('DELETE', 'nodes/n1'), ('GET', 'nodes?watch=1')):
         assert (await world.api.call(method, f'{GROUP}/{path}', {} if method == 'POST' else None)).status == 405
 
@@ -163,7 +163,7 @@ async def test_the_group_is_discovered(world: Any) -> None:
     assert 'io.k8s.metrics.pkg.apis.metrics.v1beta1.PodMetrics' in schemas
 
 
-async def test_who_may_view_may_see_pods_but_not_nodes_of_the_cluster(world: Any) -> None:
+async def test_the_view_role_may_read_pod_metrics_but_not_node_metrics(world: Any) -> None:
     subject = {'kind': 'User', 'name': 'vera', 'apiGroup': 'rbac.authorization.k8s.io'}
     role = {'kind': 'ClusterRole', 'name': 'view', 'apiGroup': 'rbac.authorization.k8s.io'}
     body = {'metadata': {'name': 'v'}, 'subjects': [subject], 'roleRef': role}
@@ -173,12 +173,12 @@ async def test_who_may_view_may_see_pods_but_not_nodes_of_the_cluster(world: Any
     assert (await vera.get(f'{GROUP}/nodes')).status == 403
 
 
-async def test_many_who_ask_at_once_cost_an_agent_one_question(world: Any, agent: Any) -> None:
+async def test_concurrent_requests_share_one_query_to_the_agent(world: Any, agent: Any) -> None:
     await asyncio.gather(*(world.api.get(f'{GROUP}/{p}') for p in ('nodes', 'pods', 'nodes/n1') * 5))
     assert agent.asked == ['/stats/summary?only_cpu_and_memory=true']
 
 
-async def test_a_node_that_refuses_costs_the_others_nothing(world: Any) -> None:
+async def test_an_unreachable_node_does_not_affect_the_metrics_of_others(world: Any) -> None:
     await make_node(world.api, 'n2', 1)
     await make_pod(world.api, 'lost', node='n2')
     assert [n['metadata']['name'] for n in (await world.api.get(f'{GROUP}/nodes')).json['items']] == ['n1']
@@ -194,7 +194,7 @@ def node(name: str) -> dict[str, Any]:
     return {'metadata': {'name': name}}
 
 
-def test_a_mute_node_delays_one_answer_by_its_deadline_and_the_next_not_at_all() -> None:
+def test_a_silent_node_delays_one_answer_until_its_deadline_and_the_next_not_at_all() -> None:
     async def main(env: Any) -> list[tuple[float, list[str]]]:
         async def fetch(of: Any) -> Any:
             if of['metadata']['name'] == 'mute':

@@ -45,7 +45,7 @@ async def test_an_event_is_the_same_object_in_both_groups(api):
     assert (await api.get(f'{EVENTS}/e')).json['series'] == series
 
 
-async def test_events_of_the_newer_group_are_selected_and_watched_in_its_words(api):
+async def test_events_k8s_io_events_are_selected_and_watched_by_their_own_field_names(api):
     async with api.watch(f'{NEW_EVENTS}?watch=true&fieldSelector=regarding.name%3Dp') as next_event:
         await api.post(EVENTS, {'metadata': {'name': 'old'}, 'message': 'm', 'involvedObject': {
             'kind': 'Pod', 'namespace': 'default', 'name': 'p'}})  # fmt: skip
@@ -68,7 +68,7 @@ async def test_an_autoscaler_written_as_v1_reads_as_v2_and_back(api):
     assert metric['resource'] == {'name': 'cpu', 'target': {'type': 'Utilization', 'averageUtilization': 70}}
 
 
-async def test_what_v1_cannot_say_of_an_autoscaler_survives_a_write_through_it(api):
+async def test_autoscaler_fields_that_v1_lacks_survive_a_write_through_v1(api):
     target = {'type': 'Utilization', 'averageUtilization': 5}
     memory = {'type': 'Resource', 'resource': {'name': 'memory', 'target': target}}
     spec = {'scaleTargetRef': {'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 3, 'metrics': [memory]}
@@ -118,7 +118,7 @@ async def test_an_absent_boolean_is_selected_as_false(api):
     assert found[0]['status']['phase'] == 'Running', 'a node is created with its status'
 
 
-async def test_a_failing_json_patch_is_told_in_one_short_sentence(api):
+async def test_a_failing_json_patch_gets_one_short_message(api):
     await api.post('/api/v1/namespaces/default/configmaps', {'metadata': {'name': 'c'}, 'data': {'long': 'x' * 5000}})
     for operation in (
         {'op': 'test', 'path': '/data/long', 'value': 'y'},
@@ -130,7 +130,7 @@ async def test_a_failing_json_patch_is_told_in_one_short_sentence(api):
         assert reply.json['message'] == 'the server rejected our request due to an error in our request'
 
 
-async def test_a_status_write_takes_metadata_but_for_what_the_kind_keeps(api):
+async def test_a_status_write_takes_metadata_except_the_fields_that_the_kind_keeps(api):
     await api.post('/api/v1/namespaces', {'metadata': {'name': 'marked'}})
     change = {'metadata': {'labels': {'a': 'b'}, 'annotations': {'c': 'd'}}, 'status': {'phase': 'Active'}}
     seen = (await api.patch('/api/v1/namespaces/marked/status', change)).json['metadata']
@@ -186,7 +186,7 @@ async def test_a_proxied_web_socket_reaches_the_pod(api):
         await api.session.ws_connect(url)
 
 
-async def test_a_proxied_request_reaches_the_pod_and_leaves_credentials_behind(api):
+async def test_a_proxied_request_reaches_the_pod_without_the_clients_credentials(api):
     async def answer(request: web.BaseRequest) -> web.Response:
         return web.Response(text=f'{request.method} {request.raw_path} {request.headers.get("Authorization")}')
 
@@ -216,7 +216,7 @@ FORMS = {
 
 
 @pytest.mark.parametrize('form', FORMS)
-async def test_a_long_list_is_whole_in_every_form_and_others_have_their_turn(api: Any, form: str) -> None:
+async def test_a_long_list_is_complete_in_every_form_and_lets_other_requests_run(api: Any, form: str) -> None:
     count = 3 * lists.SLICE_ITEMS + 1
     text = 'a: b\n- c\n\n  d "e" #f'
     bodies = [{'metadata': {'name': f'c{n:04}'}, 'data': {'text': text, 'n': str(n)}} for n in range(count)]

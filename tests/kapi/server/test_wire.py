@@ -79,12 +79,12 @@ def status(answer: bytes) -> int:
     (b'GET https://x/version HTTP/1.1\r\nHost: x\r\n\r\n', 200),
     (b'GET / HTTP/1.1\r\nHost: x\r\nX: ' + b'a' * 70_000 + b'\r\n\r\n', 400),
 ])  # fmt: skip
-async def test_what_cannot_be_read_is_the_senders_fault(said, api, request_, wanted):
+async def test_a_malformed_http_request_gets_a_client_error(said, api, request_, wanted):
     assert status(await said(request_)) == wanted
     assert (await api.get('/livez')).text == 'ok'
 
 
-async def test_a_body_whose_chunks_go_wrong_later_is_the_senders_fault(said, api):
+async def test_a_body_with_a_broken_later_chunk_gets_a_client_error(said, api):
     begun = JSON + b'Transfer-Encoding: chunked\r\n\r\n5\r\n{"met\r\n'
     answer = await said(begun, b'zz\r\n\r\n', patience_s=1)  # the server may wait for the request's deadline
     assert not answer or status(answer) == 400

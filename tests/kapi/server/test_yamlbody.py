@@ -1,4 +1,4 @@
-"""YAML bodies: what people write is read as Go reads it; what would take the server down is refused in no time."""
+"""YAML bodies: ordinary ones are read as Go reads them, and dangerous ones are refused quickly."""
 
 import random
 import string
@@ -31,12 +31,12 @@ EXAMPLES = {
 
 
 @pytest.mark.parametrize('name', EXAMPLES)
-def test_what_people_write_is_read(name):
+def test_ordinary_yaml_is_read(name):
     text, value = EXAMPLES[name]
     assert yamlbody.read(text.encode()) == (value, [])
 
 
-def test_it_reads_what_another_writes():
+def test_random_yaml_written_by_pyyaml_is_read_back():
     rng = random.Random(5)
 
     def value(depth):
@@ -59,14 +59,14 @@ def test_it_reads_what_another_writes():
         assert yamlbody.read(text.encode())[0] == wanted, text
 
 
-def test_repeated_keys_are_told_with_their_line():
+def test_repeated_keys_are_reported_with_their_line():
     assert yamlbody.read(b'a: 1\nb:\n  c: 1\n  c: 2\na: 3\n')[1] == [
         'line 4: key "c" already set in map',
         'line 5: key "a" already set in map',
     ]
 
 
-def test_a_foreign_tag_calls_nothing_and_is_ignored():
+def test_an_unknown_tag_runs_no_code_and_is_ignored():
     assert yamlbody.read(b'!!python/object/apply:os.system [!x 1]') == (['1'], [])
 
 
@@ -93,13 +93,13 @@ BROKEN = {
 
 
 @pytest.mark.parametrize('name', BROKEN)
-def test_what_nobody_writes_is_refused(name):
+def test_broken_or_abusive_yaml_is_refused(name):
     data, why = BROKEN[name]
     with pytest.raises(NotYaml, match=why):
         yamlbody.read(data)
 
 
-def test_as_deep_as_json_may_be_is_fine():
+def test_yaml_may_be_nested_as_deeply_as_json():
     found, _ = yamlbody.read(b'[' * MAX_DEPTH + b']' * MAX_DEPTH)
     for _ in range(MAX_DEPTH - 1):
         [found] = found
@@ -117,7 +117,7 @@ def test_json_sent_as_yaml_is_read_as_json_unless_a_key_is_repeated():
     assert parse_object(b'{a: 1}', YAML) == ({'a': 1}, '')
 
 
-async def test_text_stays_text_in_an_answer(api):
+async def test_strings_stay_strings_in_a_yaml_answer(api):
     texts = ['1e3', '08', '5e10', '1234e56', 'y', 'n', '0o7', '12:30:45', '=']
     sent = {'metadata': {'name': 'c'}, 'data': {f'k{i}': text for i, text in enumerate(texts)}}
     answer = await api.post('/api/v1/namespaces/default/configmaps', sent, headers={'Accept': YAML})

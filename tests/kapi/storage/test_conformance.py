@@ -99,13 +99,13 @@ def setting(new: bytes) -> Any:
     return change
 
 
-async def test_what_was_created_can_be_read_with_its_revision(storage: Storage) -> None:
+async def test_a_created_value_can_be_read_with_its_revision(storage: Storage) -> None:
     made = await storage.create(PODS + 'a/b', value())
     assert await storage.get(PODS + 'a/b') == made
     assert made.rv > 0
 
 
-async def test_a_missing_key_is_an_error_of_its_own(storage: Storage) -> None:
+async def test_a_missing_key_raises_key_missing(storage: Storage) -> None:
     with pytest.raises(KeyMissing):
         await storage.get(PODS + 'a/none')
     with pytest.raises(KeyMissing):
@@ -121,7 +121,7 @@ async def test_creating_twice_is_refused_and_changes_nothing(storage: Storage) -
     assert await storage.get(PODS + 'a/b') == made
 
 
-async def test_every_write_raises_the_one_revision(storage: Storage) -> None:
+async def test_every_write_raises_the_global_revision(storage: Storage) -> None:
     first = await storage.create(PODS + 'a/b', value('1'))
     second = await storage.create('/registry/nodes/n', value('2'))
     third = await storage.update(PODS + 'a/b', setting(value('3')))
@@ -139,7 +139,7 @@ async def test_an_update_that_changes_nothing_is_not_written(storage: Storage) -
     assert await storage.current_revision() == before
 
 
-async def test_concurrent_updates_of_one_key_all_count(storage: Storage) -> None:
+async def test_concurrent_updates_of_one_key_are_all_applied(storage: Storage) -> None:
     await storage.create(PODS + 'a/b', b'{"metadata":{"n":0}}')
 
     async def add(now: Versioned) -> bytes:
@@ -165,7 +165,7 @@ async def test_a_stale_origin_is_replaced_by_a_fresh_value(storage: Storage) -> 
     assert (await storage.get(PODS + 'a/b')).value == value('3')
 
 
-async def test_a_refusal_founded_on_a_stale_origin_is_decided_again(storage: Storage) -> None:
+async def test_a_refusal_based_on_a_stale_origin_is_retried_with_the_fresh_value(storage: Storage) -> None:
     old = await storage.create(PODS + 'a/b', value('1'))
     await storage.update(PODS + 'a/b', setting(value('2')))
 
@@ -226,7 +226,7 @@ async def test_a_revision_ahead_of_the_store_is_an_error(storage: Storage) -> No
         await storage.list(PODS, rv=await storage.current_revision() + 1_000)
 
 
-async def test_a_watch_tells_every_change_once_and_in_order(storage: Storage) -> None:
+async def test_a_watch_delivers_every_change_once_and_in_order(storage: Storage) -> None:
     start = await storage.current_revision()
     made = await storage.create(PODS + 'a/b', value('1'))
     async with aclosing(storage.watch(PODS, from_rv=start)) as watch:
@@ -272,7 +272,7 @@ async def test_a_list_and_a_watch_from_it_leave_no_gap(storage: Storage) -> None
     assert seen == [f'{PODS}a/{i:04}' for i in range(100)]
 
 
-async def test_a_value_with_a_time_to_live_goes_by_itself(storage: Storage) -> None:
+async def test_a_value_with_a_time_to_live_expires(storage: Storage) -> None:
     start = await storage.current_revision()
     made = await storage.create('/registry/events/a/e', value(), ttl_s=1)
     async with aclosing(storage.watch('/registry/events/', from_rv=start)) as watch:
@@ -307,7 +307,7 @@ async def test_the_memory_driver_forgets_large_values_sooner(monkeypatch: pytest
 
 
 async def compact(storage: Any) -> None:
-    """The store forgets on command; the cache's own bound is tested with the other driver."""
+    """Check that a compacted store refuses old revisions. The cache's own limit is tested with the other driver."""
     start = await storage.current_revision()
     for i in range(5):
         last = await storage.create(f'{PODS}a/{i}', value(str(i)))

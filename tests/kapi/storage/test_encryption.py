@@ -25,7 +25,7 @@ async def same(_: Versioned) -> bytes:
     return b'{"x":"hunter2"}'
 
 
-async def test_values_are_sealed_below_and_clear_above(inner: Any) -> None:
+async def test_values_are_encrypted_in_the_store_and_clear_above_the_driver(inner: Any) -> None:
     storage = EncryptedStorage(inner, Sealer(ONE))
     made = await storage.create(KEY, b'{"x":"hunter2"}')
     raw = await inner.get(KEY)
@@ -48,7 +48,7 @@ async def test_an_equal_value_is_not_written(inner: Any, stale: bool) -> None:
     assert (again.rv, again.value) == (made.rv, made.value)
 
 
-async def test_rotation_seals_anew_and_old_keys_may_go(inner: Any) -> None:
+async def test_key_rotation_reencrypts_values_so_that_old_keys_can_be_removed(inner: Any) -> None:
     await EncryptedStorage(inner, Sealer(ONE)).create(KEY, b'a')
     await inner.create('/registry/secrets/default/clear', b'b')
     rotated = EncryptedStorage(inner, Sealer(TWO | ONE))
@@ -65,7 +65,7 @@ def line(name: str, key: bytes) -> str:
     return f'{name} {base64.b64encode(key).decode()}\n'
 
 
-async def test_a_new_first_key_seals_without_a_restart_and_earlier_ones_still_open(
+async def test_a_new_first_key_encrypts_without_a_restart_and_earlier_keys_still_decrypt(
     inner: Any, env: Any, tmp_path: Path
 ) -> None:
     file = tmp_path / 'keys'
@@ -100,7 +100,7 @@ async def test_a_key_file_gone_bad_leaves_the_keys_as_they_are(inner: Any, env: 
     assert (await inner.get(KEY)).value.startswith(MAGIC + b'one:')
 
 
-def test_a_value_cannot_be_moved_or_changed() -> None:
+def test_an_encrypted_value_cannot_be_moved_to_another_key_or_changed() -> None:
     sealer = Sealer(ONE)
     value = sealer.seal(KEY, b'a')
     with pytest.raises(Sealed):

@@ -48,7 +48,7 @@ async def increment(now):
 
 @pytest.mark.parametrize(('fault', 'distance'), [(signal.SIGKILL, 0), (signal.SIGKILL, 1), (signal.SIGSTOP, 0)])
 @pytest.mark.needs('etcd')
-async def test_each_write_counts_once_when_the_leader_fails(etcd, connect, fault, distance):
+async def test_each_write_is_applied_once_when_the_leader_fails(etcd, connect, fault, distance):
     leader = etcd.leader()
     storage = await connect(etcd.url(first=(leader + distance) % 3))
     start = await storage.current_revision()

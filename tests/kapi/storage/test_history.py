@@ -44,7 +44,7 @@ def test_large_objects_shorten_the_history_of_their_own_resource(cache: Cache) -
     assert 3 <= len(left) <= 5
 
 
-def test_what_is_forgotten_is_counted_back(cache: Cache) -> None:
+def test_forgotten_events_are_subtracted_from_the_history_size(cache: Cache) -> None:
     for rv in range(1, 20):
         put(cache, f'{PODS}a/one', rv, KIB)
     history = cache.resource(PODS).history
@@ -54,7 +54,7 @@ def test_what_is_forgotten_is_counted_back(cache: Cache) -> None:
     assert (cache._remembered.size, history.floor) == (0, 19)
 
 
-def test_an_old_version_keeps_one_text_alone(cache: Cache) -> None:
+def test_an_old_version_keeps_only_one_copy_of_its_text(cache: Cache) -> None:
     put(cache, f'{PODS}a/one', 1)
     old = cache.resource(PODS).entries[f'{PODS}a/one']
     old.view('x', lambda e: e.raw + bytes(str(e.obj), 'ascii'))
@@ -68,7 +68,7 @@ class Tracked(Entry):
     __slots__ = ('__weakref__',)
 
 
-def test_an_entry_that_serves_itself_is_freed_without_the_collector() -> None:
+def test_an_entry_that_is_its_own_converted_view_is_freed_without_the_garbage_collector() -> None:
     entry, view = Tracked(PODS, value('a'), 1), object()
     entry.keep_served(view, entry)
     assert entry.served_as(view) is entry

@@ -63,7 +63,7 @@ async def churn(cache: Cache, rng: random.Random, writes: int) -> None:
             await put(cache, rng.choice('ab'), f'p{rng.randrange(12)}', rng.choice(['', 'n1', 'n2']), rng.choice('xy'))
 
 
-async def test_routed_watchers_get_what_a_test_of_every_event_selects(cache):
+async def test_routed_watchers_get_the_same_events_as_filtering_every_event_gives(cache):
     start = cache.revision
     scopes = (PODS, f'{PODS}b/', f'{PODS}b/p1')
     watchers = [
@@ -126,7 +126,7 @@ async def test_pages_under_churn_equal_the_stores_list_at_their_version(cache, n
         assert [e.raw for e in paged] == [e.raw for e in stored.entries]
 
 
-async def test_readers_share_a_request_that_began_after_they_came():
+async def test_readers_share_a_revision_request_only_if_it_began_after_they_arrived():
     asked = asyncio.Queue()
 
     def ask():

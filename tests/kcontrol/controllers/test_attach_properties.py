@@ -35,7 +35,7 @@ FOREIGN = {
 
 PODS = st.tuples(st.sampled_from(NODES), st.sets(st.sampled_from([*VOLUMES]), min_size=1), st.booleans())
 CHANGES = PODS | st.integers(0, 3)
-"""A pod that comes, or the number of one that ends."""
+"""A new pod, or the number of a pod that ends."""
 STEPS = st.lists(st.tuples(CHANGES, st.lists(st.sampled_from(NODES), max_size=3), st.booleans()), max_size=8)
 """A change, the nodes that are looked at after it, and whether the attacher detaches then what it shall."""
 
@@ -110,7 +110,7 @@ def test_a_volume_for_one_node_is_never_on_two_and_none_is_taken_from_a_pod_that
 
 
 @given(STEPS)
-def test_in_the_end_each_volume_is_where_its_pods_are(steps):
+def test_each_volume_ends_up_attached_where_its_pods_are(steps):
     cluster = lived(steps)
     for node in NODES * 2:  # the second round attaches what the first set free
         cluster.look(node)
@@ -125,7 +125,7 @@ def test_in_the_end_each_volume_is_where_its_pods_are(steps):
             assert places[0] in users
 
 
-async def test_a_volume_that_one_node_was_given_waits_for_the_cache_before_another_gets_it(env):
+async def test_a_single_node_volume_waits_for_the_cache_before_another_node_gets_it(env):
     class Server:
         async def create(self, _resource, obj: dict) -> dict:
             return {**obj, 'metadata': {**obj['metadata'], 'uid': name_of(obj), 'resourceVersion': '7'}}
@@ -144,7 +144,7 @@ async def test_a_volume_that_one_node_was_given_waits_for_the_cache_before_anoth
     assert await attach(c, second, VOLUMES['one'])
 
 
-def test_the_nodes_that_wait_for_a_volume_are_looked_at_when_it_is_set_free():
+def test_the_nodes_that_wait_for_a_volume_are_reconciled_when_it_is_detached():
     pods = [pod('n2', {'one'}, False), pod('n3', {'many'}, False), pod('n3', {'one'}, True)]
     c = SimpleNamespace(get=lambda _, name: VOLUMES.get(name), indexed=lambda *_: pods)
     held = attaching.wanted([pod('n1', {'one'}, False)], CLAIMS.get, VOLUMES.get, {}).popitem()[1]
@@ -152,7 +152,7 @@ def test_the_nodes_that_wait_for_a_volume_are_looked_at_when_it_is_set_free():
     assert {*nodes_of_attachment(c, held, None)} == {'n1', 'n2'}
 
 
-def test_a_volume_that_the_cache_shows_after_its_claim_brings_the_nodes_of_its_users():
+def test_a_volume_that_the_cache_shows_after_its_claim_queues_the_nodes_of_its_users():
     c = SimpleNamespace(indexed=lambda *_: [pod('n2', {'one'}, False), pod('n3', {'one'}, True)])
     assert {*nodes_of_volume(c, None, VOLUMES['one'])} == {'n2'}
     assert not nodes_of_volume(c, VOLUMES['one'], VOLUMES['one'])

@@ -30,7 +30,7 @@ def pod(name: str, *, phase: str = 'Running', ready: str = 'True', since: str = 
 
 
 def proposal(current: int, usage: list[int | None], target: int, pods: list[dict] | None = None) -> int:
-    """cpu; usage in millicores by pod, None for no metric; each pod asks for 100m."""
+    """The replicas proposed for cpu. `usage` is millicores by pod, None for no metric; each pod requests 100m."""
     pods = pods or [pod(f'p{i}') for i in range(len(usage))]
     found = zip(pods, usage, strict=True)
     samples = {name_of(p): calc.Sample(u, NOW, 30.0) for p, u in found if u is not None}
@@ -49,11 +49,11 @@ def proposal(current: int, usage: list[int | None], target: int, pods: list[dict
         (2, [200, None], 50, 4), (3, [0, 0, 0], 50, 0),
     ],
 )  # fmt: skip
-def test_what_cpu_utilization_asks_for(current, usage, target, expected):
+def test_cpu_utilization_proposes_the_expected_replica_count(current, usage, target, expected):
     assert proposal(current, usage, target) == expected
 
 
-def test_pods_that_start_do_not_drive_a_scale_up():
+def test_starting_pods_do_not_cause_a_scale_up():
     young = format_time(NOW - timedelta(seconds=100))
     pods = [pod('a'), pod('b', ready='False', since=young, start=young), pod('c', phase='Pending')]
     assert proposal(3, [80, 500, None], 40, pods) == 3, (
@@ -72,7 +72,7 @@ def test_a_request_that_is_missing_is_an_error_not_a_guess():
         proposal(1, [None], 50)
 
 
-def test_object_and_external_metrics():
+def test_object_and_external_metrics_propose_replicas_by_value_and_by_average():
     pods, tolerances = [pod('a'), pod('b'), pod('c', ready='False')], calc.Tolerances()
     assert calc.by_total(3, pods, 20_000, 10_000, tolerances).replicas == 4, 'only two are ready'
     assert calc.by_total(0, [], 20_000, 10_000, tolerances).replicas == 2
@@ -86,7 +86,7 @@ def test_object_and_external_metrics():
     st.lists(st.one_of(st.none(), st.integers(0, 400)), min_size=1, max_size=12),
     st.integers(1, 200),
 )
-def test_unknown_pods_never_turn_the_direction(current, usage, target):
+def test_pods_without_metrics_never_reverse_the_direction_of_scaling(current, usage, target):
     if all(u is None for u in usage):
         return
     known = [u for u in usage if u is not None]
@@ -119,14 +119,14 @@ def drive(hpa: dict, wanted: list[int], current: int, *, every_s: int = 15) -> l
     return seen
 
 
-def test_up_goes_at_once_but_at_most_doubles_and_down_waits_five_minutes():
+def test_scaling_up_is_immediate_but_at_most_doubles_and_scaling_down_waits_five_minutes():
     assert drive(autoscaler(), [20, 20, 20, 20], 1) == [4, 8, 16, 20]
     down = drive(autoscaler(), [10, *[1] * 25], 10)
     assert down.index(1) == 20, '20 × 15 s after the last high recommendation'
     assert set(down[:20]) == {10}
 
 
-def test_whoever_takes_over_waits_before_scaling_down():
+def test_a_new_leader_waits_before_scaling_down():
     assert drive(autoscaler(), [1] * 21, 10) == [10] * 20 + [1], 'what there is counts as recommended five minutes long'
 
 
@@ -156,7 +156,7 @@ def test_whoever_takes_over_waits_before_scaling_down():
          'failed to get q external metric value: failed to get q external metric: ')),
     ],
 )  # fmt: skip
-async def test_a_metric_that_cannot_be_had_says_so_in_upstreams_words(env, kind, source, answered, said):
+async def test_an_unavailable_metric_is_reported_with_upstreams_message(env, kind, source, answered, said):
     async def read() -> bytes:
         return answered[1].encode()
 
@@ -183,7 +183,7 @@ def test_behavior_limits_rates_both_ways():
     assert drive(autoscaler(behavior=calm), [2, 9, 9, 9, 9, 9], 2) == [2, 2, 2, 2, 6, 9]
 
 
-def test_bounds_zero_and_missing_metrics(golden):
+def test_replica_bounds_zero_replicas_and_failing_metrics_are_respected(golden):
     past = limits.Past()
     assert plan(autoscaler(maxReplicas=3), 9, asks(9), past, NOW).replicas == 3
     assert plan(autoscaler(minReplicas=2), 1, asks(1), past, NOW).replicas == 2

@@ -1,4 +1,4 @@
-"""What a node may serve as without being asked, and what a signed certificate says."""
+"""Which node certificates are approved automatically, and what a signed certificate contains."""
 
 from __future__ import annotations
 
@@ -29,11 +29,13 @@ def serving(*names: str, user: str = 'system:node:n1') -> dict:
     (('kubernetes', '10.0.0.1'), False), (('n2', '10.0.0.1'), False), (('n1', '10.0.0.9'), False),
     (('n1', '10.96.0.1'), False),
 ])  # fmt: skip
-def test_a_node_serves_only_under_its_own_name_and_at_nobody_elses_address(names: tuple[str, ...], own: bool):
+def test_a_node_gets_a_serving_certificate_only_for_its_own_name_and_no_foreign_address(
+    names: tuple[str, ...], own: bool
+):
     assert serves_only(parsed(serving(*names)), {'10.0.0.9', '10.96.0.1'}) is own
 
 
-def test_a_serving_certificate_is_asked_for_by_the_node_itself():
+def test_a_serving_certificate_must_be_requested_by_the_node_itself():
     mine, foreign = serving('n1'), serving('n2', user='system:node:n2')
     assert (asked_permission(mine, parsed(mine)) or {})['subresource'] == 'selfnodeserver'
     assert asked_permission(foreign, parsed(foreign)) is None
@@ -50,7 +52,7 @@ NOW = datetime(2026, 1, 2, tzinfo=UTC)
 
 
 def signed(usages: set[str], key_id: bytes | None = b'any digest') -> x509.Certificate:
-    """By an authority whose own certificate calls its key `key_id`."""
+    """A certificate signed by an authority whose subject key identifier is `key_id`."""
     key, name = new_key(), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'authority')])
     own = (
         x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key()).serial_number(1)
@@ -67,7 +69,7 @@ def has(certificate: x509.Certificate, extension: type[x509.ExtensionType]) -> b
     return any(isinstance(e.value, extension) for e in certificate.extensions)
 
 
-def test_a_certificate_for_clients_alone_restricts_no_use_of_its_key():
+def test_a_certificate_with_only_client_auth_has_no_key_usage_extension():
     made = signed({'client auth'})
     assert not has(made, x509.KeyUsage)
     extended = made.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
@@ -76,7 +78,7 @@ def test_a_certificate_for_clients_alone_restricts_no_use_of_its_key():
     assert (usage.critical, usage.value.digital_signature, usage.value.key_encipherment) == (True, True, False)
 
 
-def test_a_certificate_names_its_authority_as_that_names_itself():
+def test_a_certificate_copies_the_key_identifier_of_its_authority():
     named = signed({'client auth'}).extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
     assert named.key_identifier == b'any digest'
     assert not has(signed({'client auth'}, None), x509.AuthorityKeyIdentifier)

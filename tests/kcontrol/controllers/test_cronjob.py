@@ -66,7 +66,7 @@ class World:
         return decided.recheck_s
 
 
-def test_a_year_of_daily_jobs_in_berlin_skips_and_doubles_with_the_clock():
+def test_a_daily_job_in_berlin_follows_both_daylight_saving_changes():
     world = World(cron('30 2 * * *', timeZone=BERLIN), lasts=timedelta(minutes=1))
     world.run(datetime(2027, 1, 1, tzinfo=UTC))
     local = [t.astimezone(ZoneInfo(BERLIN)) for t in world.started]
@@ -82,14 +82,14 @@ def test_a_year_of_daily_jobs_in_berlin_skips_and_doubles_with_the_clock():
     ('policy', 'started', 'running'),
     [('Allow', 12, 3), ('Forbid', 4, 1), ('Replace', 12, 1)],
 )
-def test_what_an_hour_brings_when_each_job_lasts_longer_than_the_pause(policy, started, running):
+def test_the_concurrency_policy_decides_what_starts_when_jobs_outlast_the_interval(policy, started, running):
     world = World(cron(concurrencyPolicy=policy), lasts=timedelta(minutes=14))
     world.run(datetime(2026, 1, 1, 1, 0, 1, tzinfo=UTC))
     assert len(world.started) == started
     assert world.most_running == running
 
 
-def test_only_the_last_of_many_missed_times_is_made_up_for_and_a_warning_given():
+def test_only_the_last_of_many_missed_runs_is_started_and_a_warning_is_given():
     now = datetime(2026, 1, 2, 0, 1, tzinfo=UTC)
     step = plan(cron(), [], now)
     assert name_of(step.create) == f'tick-{int(datetime(2026, 1, 2, tzinfo=UTC).timestamp()) // 60}'
@@ -118,7 +118,7 @@ def test_suspension_bad_schedules_and_unknown_zones_start_nothing():
     assert never.create is None
 
 
-def test_history_limits_keep_the_newest_of_each_kind(golden):
+def test_history_limits_keep_the_newest_successful_and_failed_jobs(golden):
     at = datetime(2026, 1, 1, tzinfo=UTC)
     jobs = []
     for number in range(8):
@@ -136,7 +136,7 @@ def test_a_schedule_that_cannot_be_read_is_refused(text):
         Schedule(text)
 
 
-def test_a_job_says_its_time_in_the_zone_of_the_schedule():
+def test_a_jobs_scheduled_time_is_shown_in_the_zone_of_the_schedule():
     now = datetime(2026, 7, 2, 0, 0, 1, tzinfo=UTC)
     made = plan(cron('0 2 * * *', created='2026-07-01T12:00:00Z', timeZone=BERLIN), [], now).create
     assert made['metadata']['annotations'][SCHEDULED_AT] == '2026-07-02T02:00:00+02:00'
@@ -154,7 +154,7 @@ def test_a_job_says_its_time_in_the_zone_of_the_schedule():
     st.datetimes(datetime(2026, 3, 1), datetime(2026, 11, 10)),
     st.integers(1, 7 * 86400),
 )
-def test_the_last_time_before_a_moment_is_the_last_of_those_after_another(text, zone, start, span):
+def test_the_last_and_missed_times_agree_with_listing_all_times(text, zone, start, span):
     schedule = Schedule(text, zone)
     begin = start.replace(tzinfo=UTC, microsecond=0)
     end = begin + timedelta(seconds=span)

@@ -25,7 +25,7 @@ from tests.kcontrol.conftest import NOW
 
 COUNT = 6
 GHOST = 'ghost'
-"""An owner that never was."""
+"""The uid of an owner that never existed."""
 # Object number → the numbers of its owners, and whether each is blocked by it; COUNT is the ghost.
 OWNERS = st.lists(
     st.dictionaries(st.integers(0, COUNT), st.booleans(), max_size=3), min_size=COUNT, max_size=COUNT
@@ -51,7 +51,7 @@ class World:
         return self.graph.nodes
 
     def put(self, node: g.Node) -> None:
-        """Written; an object that is being deleted goes with its last finalizer."""
+        """Write an object. One that is being deleted goes with its last finalizer."""
         if not node.deleting or node.finalizers:
             self.queue |= self.graph.put(node)
             return
@@ -110,7 +110,7 @@ def doomed(owners: Sequence[Mapping[int, bool]], first: set[int]) -> set[str]:
     OWNERS, st.dictionaries(st.integers(0, COUNT - 1), st.sampled_from(['Foreground', 'Background'])),
     st.randoms(use_true_random=False),
 )  # fmt: skip
-def test_what_loses_all_its_owners_goes_and_all_else_stays_in_whatever_order(owners, deleted, chance):
+def test_exactly_the_objects_that_lose_all_owners_are_collected_in_any_order(owners, deleted, chance):
     world = World(owners, chance)
     for number, how in deleted.items():
         world.delete(world.objects[uid(number)], how)
@@ -124,7 +124,7 @@ def test_what_loses_all_its_owners_goes_and_all_else_stays_in_whatever_order(own
 
 
 @given(OWNERS, st.integers(0, COUNT - 1), st.randoms(use_true_random=False))
-def test_what_is_orphaned_outlives_its_owner_and_forgets_it(owners, deleted, chance):
+def test_an_orphaned_dependent_outlives_its_owner_and_loses_the_reference(owners, deleted, chance):
     known = [{o: blocks for o, blocks in held.items() if o != COUNT} for held in owners]
     world = World(known, chance)
     world.settle()
@@ -138,7 +138,7 @@ def test_what_is_orphaned_outlives_its_owner_and_forgets_it(owners, deleted, cha
 
 
 @given(st.integers(1, COUNT), st.sets(st.integers(0, COUNT - 1), min_size=1), st.randoms(use_true_random=False))
-def test_a_ring_of_owners_that_block_each_other_goes_when_some_are_deleted_in_foreground(size, deleted, chance):
+def test_a_cycle_of_blocking_owners_is_collected_after_a_foreground_deletion(size, deleted, chance):
     world = World([{(n + 1) % size: True} for n in range(size)], chance)
     world.settle()
     assert len(world.objects) == size, 'each has an owner that lives'
@@ -212,7 +212,7 @@ NAMESPACE = {
 
 
 async def looked(server: Server, discovery: bool) -> dict[str, str]:
-    """One pass. Returns condition → status as written, {} if nothing was."""
+    """Run one pass, and return the status written for each condition; {} if nothing was written."""
     written: list[dict] = []
 
     async def found(_client) -> SimpleNamespace:

@@ -84,7 +84,7 @@ def counted(obj: dict, *fields: str) -> int:
 
 
 @given(SHOWN, st.integers(1, 5))
-def test_what_is_too_much_is_cut_off_and_said_and_ready_pods_stay(made, most):
+def test_endpoints_over_capacity_are_truncated_and_annotated_and_ready_pods_stay(made, most):
     pods, asked = [pod(n, **one) for n, one in enumerate(made)], service('web', 'admin')
     whole = endpoints.plan(asked, pods)
     with pytest.MonkeyPatch.context() as patched:

@@ -136,7 +136,7 @@ def test_each_index_has_its_own_backoff_limit_through_crashes(completions, paral
     assert status.get('failed', 0) == (limit + 1) * len(doomed)
 
 
-def test_a_rule_may_give_one_index_up_and_too_many_end_the_job(now):
+def test_a_fail_index_rule_fails_one_index_and_too_many_failed_indexes_end_the_job(now):
     rule = {'action': 'FailIndex', 'onExitCodes': {'operator': 'In', 'values': [42]}}
     spec = {'completionMode': 'Indexed', 'completions': 4, 'parallelism': 4, 'backoffLimitPerIndex': 3,
             'podFailurePolicy': {'rules': [rule]}}  # fmt: skip
@@ -270,11 +270,11 @@ def test_a_success_policy_ends_an_indexed_job_early():
 
 
 @given(st.sets(st.integers(0, 60)))
-def test_indexes_survive_being_written(indexes):
+def test_completion_indexes_survive_formatting_and_parsing(indexes):
     assert parse(show(indexes)) == indexes
 
 
-def test_a_finished_job_lives_for_its_time(now, ago):
+def test_a_finished_job_is_deleted_after_its_time_to_live(now, ago):
     done = {'conditions': [{'type': 'Complete', 'status': 'True', 'lastTransitionTime': ago(40)}]}
     assert jobs.plan({**job(ttlSecondsAfterFinished=100), 'status': done}, [], now).recheck_s == 60
     assert jobs.plan({**job(), 'status': done}, [pod('a', 'Succeeded')], now).release
@@ -381,7 +381,7 @@ def test_a_job_that_met_its_success_criteria_does_not_fail_at_its_deadline(now):
     assert condition_is(accepted(made, jobs.plan(made, [], now)), 'Complete')
 
 
-def test_a_job_without_completions_to_reach_starts_and_completes(now):
+def test_a_job_with_zero_completions_completes_at_once(now):
     made = job(completions=0)
     assert condition_is(accepted(made, jobs.plan(made, [], now)), 'Complete')
 

@@ -40,7 +40,7 @@ def tainted(one: dict) -> set[tuple[str, str]]:
 
 
 def judged(one: dict, eviction: nodes.Eviction) -> dict:
-    """The node after one look."""
+    """The node with the taints that one pass gives it."""
     wanted = nodes.wanted_taints(one, eviction, NOW)
     return one if wanted is None else {**one, 'spec': {**one['spec'], 'taints': wanted}}
 
@@ -49,7 +49,7 @@ def judged(one: dict, eviction: nodes.Eviction) -> dict:
     st.fixed_dictionaries({'Ready': STATUS}, optional=dict.fromkeys([*SAID_BY][1:], STATUS)),
     TAINTS, st.booleans(), st.sampled_from(['now', 'later', 'never']),
 )  # fmt: skip
-def test_taints_say_what_the_conditions_say_and_the_next_look_writes_nothing(conditions, taints, cordoned, eviction):
+def test_taints_follow_the_conditions_and_a_second_pass_writes_nothing(conditions, taints, cordoned, eviction):
     before = node(conditions, taints, cordoned=cordoned)
     after = judged(before, eviction)
     said = {SAID_BY[kind][s] for kind, s in conditions.items() if s in SAID_BY[kind]} | (
@@ -78,13 +78,13 @@ def evicting(cluster: dict[str, dict]) -> set[str]:
 
 
 def sick(cluster: dict[str, dict], zone: str) -> bool:
-    """More than two of its nodes are not ready, and these are most, yet not all."""
+    """Whether more than two of the zone's nodes are not ready, and these are most of them, but not all."""
     ready = [nodes.readiness(one) == 'True' for name, one in cluster.items() if name[0] == zone]
     return ready.count(False) > 2 and any(ready) and ready.count(False) >= 0.55 * len(ready)
 
 
 @given(st.lists(st.tuples(st.integers(0, 12), st.lists(STATUS, min_size=8, max_size=8)), max_size=10))
-def test_evictions_are_rare_never_begin_in_a_sick_zone_and_end_when_everything_is_down(looks):
+def test_evictions_are_rate_limited_never_begin_in_an_unhealthy_zone_and_stop_when_all_nodes_are_down(looks):
     names = [f'{"ab"[n // 5]}{n}' for n in range(8)]
     cluster = {name: node({'Ready': 'True'}, zone=name[0]) for name in names}
     limiter, now, last = nodes.Limiter(), 0.0, dict.fromkeys('ab', float('-inf'))
@@ -139,7 +139,7 @@ def finished(one: dict) -> bool:
 
 
 @given(PODS, st.integers(0, 8), st.randoms(use_true_random=False))
-def test_only_pods_that_nobody_else_will_end_or_that_are_too_many_are_removed(made, threshold, chance):
+def test_pod_gc_removes_only_stranded_pods_and_surplus_finished_ones(made, threshold, chance):
     pods = [pod(number, *one) for number, one in enumerate(made)]
     doomed = swept(pods, threshold)
     for one in pods:
@@ -154,7 +154,7 @@ def test_only_pods_that_nobody_else_will_end_or_that_are_too_many_are_removed(ma
 
 
 @given(st.lists(st.tuples(PHASES, st.booleans(), st.integers(0, 5)), min_size=2, max_size=8), st.integers(0, 3))
-def test_of_finished_pods_as_many_stay_as_may_and_the_evicted_and_the_oldest_go_first(made, threshold):
+def test_finished_pods_beyond_the_threshold_are_removed_evicted_and_oldest_first(made, threshold):
     pods = [pod(number, phase, 'lives', going, age) for number, (phase, going, age) in enumerate(made)]
     doomed = swept(pods, threshold)
     over = [p for p in pods if finished(p)]

@@ -42,7 +42,7 @@ def make_ready(pod: dict) -> dict:
 # --- revisions -----------------------------------------------------------------------------------------------------
 
 
-def test_a_revision_gives_its_template_back_and_is_found_again():
+def test_a_revision_restores_its_template_and_is_found_again():
     ds = owner(revisionHistoryLimit=1)
     first = new_revision(ds, DAEMONSETS, 1)
     changed = {**ds, 'spec': {**ds['spec'], 'template': {**TEMPLATE, 'spec': {'containers': []}}}}
@@ -73,7 +73,7 @@ def test_a_revision_gives_its_template_back_and_is_found_again():
         ([('k', 'PreferNoSchedule')], {'disk': 'ssd'}, (True, True)),
     ],
 )
-def test_where_a_daemon_belongs(taints, labels, expected):
+def test_a_daemon_pod_fits_the_nodes_that_its_selector_and_tolerations_allow(taints, labels, expected):
     ds = owner(template={**TEMPLATE, 'spec': {**TEMPLATE['spec'], 'nodeSelector': {'disk': 'ssd'}}})
     assert fits(ds, node('n', *taints, **labels)) == expected
 
@@ -125,7 +125,7 @@ class Fleet:
 @given(
     st.integers(1, 8), st.integers(0, 3), st.integers(0, 3), st.integers(0, 2**32), st.booleans()
 )  # fmt: skip
-def test_a_rolling_daemon_never_lacks_or_doubles_more_than_it_may(count, surge, unavailable, seed, stumble):
+def test_a_daemon_set_rollout_stays_within_max_unavailable_and_max_surge(count, surge, unavailable, seed, stumble):
     if surge and unavailable:
         unavailable = 0
     if not surge and not unavailable:
@@ -265,7 +265,7 @@ def test_a_parallel_set_does_all_at_once_but_updates_one_by_one():
     assert ordinals(row) == [0]
 
 
-def test_on_delete_waits_for_the_hand_that_deletes():
+def test_an_on_delete_set_updates_a_pod_only_after_a_user_deletes_it():
     row = Row(owner(replicas=2, updateStrategy={'type': 'OnDelete'}))
     row.settle()
     row.update = 'r2'
@@ -283,7 +283,7 @@ def test_min_ready_seconds_hold_the_next_ordinal_back():
     assert stateful.recheck_s(row.view()) == pytest.approx(100)
 
 
-def test_a_stateful_pod_and_its_claims(golden):
+def test_a_stateful_sets_pod_and_claims_match_the_golden_file(golden):
     claim = {'metadata': {'name': 'data', 'labels': {'a': 'b'}}, 'spec': {'accessModes': ['ReadWriteOnce']}}
     made = owner(replicas=1, serviceName='svc', volumeClaimTemplates=[claim])
     revision = {'metadata': {'name': 'web-abc'}, 'data': {'spec': {'template': {**TEMPLATE, '$patch': 'replace'}}}}
@@ -301,7 +301,7 @@ def test_a_stateful_pod_and_its_claims(golden):
         ('Delete', 'Delete', False, ['StatefulSet']),
     ],
 )  # fmt: skip
-def test_retention_decides_with_whom_a_claim_goes(deleted, scaled, condemned, kinds):
+def test_the_retention_policy_decides_the_owners_of_a_claim(deleted, scaled, condemned, kinds):
     policy = {'whenDeleted': deleted, 'whenScaled': scaled}
     made = owner(replicas=1, persistentVolumeClaimRetentionPolicy=policy)
     old = [{'kind': 'Pod', 'name': 'web-0', 'uid': 'earlier'}]
@@ -325,7 +325,7 @@ def test_retention_decides_with_whom_a_claim_goes(deleted, scaled, condemned, ki
         ({'minAvailable': 0}, 0, 0),
     ],
 )  # fmt: skip
-def test_how_many_disruptions_a_budget_allows(spec, healthy, allowed):
+def test_a_budget_allows_the_expected_number_of_disruptions(spec, healthy, allowed):
     budget = {'metadata': {'name': 'b', 'generation': 1}, 'spec': spec}
     pods = [make_ready({'metadata': {'name': f'p{i}', 'uid': str(i)}}) for i in range(healthy)]
     counted = budgets.count(budget, pods, {'rs': 5})
@@ -341,7 +341,7 @@ def test_a_granted_eviction_counts_until_it_shows_or_two_minutes_pass(golden):
     golden('disruption-status', budgets.plan_status(budget, pods, budgets.count(budget, pods, {}), NOW))
 
 
-def test_what_a_quota_counts(golden):
+def test_quota_usage_sums_the_pods_and_objects_in_its_scope(golden):
     def pod(requests: dict, **spec) -> dict:
         return {'kind': 'Pod', 'metadata': {'name': 'p'}, 'spec': {
             'containers': [{'resources': {'requests': requests, 'limits': requests}}], **spec}}  # fmt: skip

@@ -113,7 +113,7 @@ def test_a_pod_becomes_available_after_min_ready_seconds(pod, now, golden):
     golden('replicaset-status', replicas.plan_status(owner, pods, ('FailedCreate', 'quota exceeded'), now))
 
 
-def test_a_failure_keeps_its_time_and_goes_when_over(pod, now, ago):
+def test_a_replica_failure_condition_keeps_its_time_and_is_removed_when_over(pod, now, ago):
     held = {'type': 'ReplicaFailure', 'status': 'True', 'reason': 'FailedCreate', 'lastTransitionTime': ago(500)}
     owner = {**rs(1), 'status': {'conditions': [held, {'type': 'Foreign', 'status': 'True'}], 'foreign': 1}}
     again = replicas.plan_status(owner, [], ('FailedCreate', 'still'), now)
@@ -123,7 +123,7 @@ def test_a_failure_keeps_its_time_and_goes_when_over(pod, now, ago):
     assert over['foreign'] == 1
 
 
-def test_claiming_adopts_orphans_and_releases_strangers(pod):
+def test_claiming_adopts_matching_orphans_and_releases_pods_that_no_longer_match(pod):
     ref = [{'uid': 'rs', 'controller': True}]
     mine, stray, orphan, other, foreign, ending = (
         pod(n) for n in ('mine', 'stray', 'orphan', 'other', 'foreign', 'ending')
@@ -192,7 +192,7 @@ SCENES = {
 
 
 @pytest.mark.parametrize('scene', SCENES)
-def test_one_pass_over_a_deployment(scene, golden):
+def test_one_pass_over_a_deployment_matches_the_golden_plan(scene, golden):
     decided = plan(SCENES[scene]())
     shown = dataclasses.asdict(decided)
     shown['scale'] = [
@@ -230,11 +230,11 @@ def test_the_template_hash_is_stable_and_counts_collisions():
         (None, 9, True, 0),
     ],
 )
-def test_percentages_round_as_asked(value, total, up, expected):
+def test_percentages_round_up_or_down_as_requested(value, total, up, expected):
     assert resolve(value, total, up=up) == expected
 
 
-def test_bounds_that_allow_nothing_allow_one_unavailable():
+def test_zero_surge_and_zero_unavailable_allow_one_unavailable_pod():
     assert rollout_bounds(0, 0, 5) == (0, 1)
     assert rollout_bounds('1%', '1%', 5) == (1, 0)
     with pytest.raises(ValueError, match='neither'):
@@ -259,7 +259,7 @@ SERVICE = {
 }  # fmt: skip
 
 
-def test_endpoints_and_slices_of_a_service(pod, golden):
+def test_endpoints_and_slices_of_a_service_match_the_golden_files(pod, golden):
     pods = [pod('b', ip='127.64.0.2'), pod('a', ip='127.64.0.3', ready_for=None), pod('c', ip='127.64.0.4', deleting=True),
             pod('d', ip='127.64.0.5', phase='Succeeded'), pod('e', ip='')]  # fmt: skip
     golden('endpoints', endpoints.plan(SERVICE, pods))
@@ -299,7 +299,7 @@ def test_slices_change_no_more_than_they_must(pod):
     assert (none.create, len(none.delete), emptied['endpoints'], emptied['ports']) == ((), 1, None, None)
 
 
-def test_too_many_addresses_are_cut_off_and_said(pod):
+def test_addresses_over_the_capacity_are_truncated_and_annotated(pod):
     pods = [pod(f'p{i}', ip=f'127.65.{i // 250}.{i % 250}') for i in range(endpoints.CAPACITY + 5)]
     made = endpoints.plan(SERVICE, pods)
     assert sum(len(s['addresses']) for s in made['subsets']) == endpoints.CAPACITY
@@ -330,7 +330,7 @@ def test_conditions_become_taints_and_foreign_taints_stay(now, golden):
     assert nodes.wanted_taints({**tainted, 'status': node('a')['status']}, 'now', now) == []
 
 
-def test_evictions_stop_when_everything_is_down_and_slow_down_in_a_sick_zone():
+def test_evictions_stop_when_all_nodes_are_down_and_slow_down_in_an_unhealthy_zone():
     assert nodes.eviction_rates([node('a', 'Unknown'), node('b', 'False')]) == {'': 0.0}
     assert nodes.eviction_rates([node('a', 'Unknown'), node('b')]) == {'': nodes.EVICTIONS_PER_S}
     small = [node(f'n{i}', 'Unknown' if i < 6 else 'True') for i in range(10)]
@@ -341,14 +341,14 @@ def test_evictions_stop_when_everything_is_down_and_slow_down_in_a_sick_zone():
     assert nodes.eviction_rates(two) == {':x': nodes.EVICTIONS_PER_S, ':y': nodes.EVICTIONS_PER_S}
 
 
-def test_one_node_at_a_time_gets_its_evicting_taint():
+def test_a_zone_gets_one_no_execute_taint_every_ten_seconds():
     limiter = nodes.Limiter()
     taken = [at for at in range(40) if limiter.take('z', {'z': 0.1}, float(at))]
     assert taken == [0, 10, 20, 30]
     assert not limiter.take('z', {'z': 0.0}, 1000.0)
 
 
-def test_a_heart_is_silent_only_after_the_grace_since_it_was_last_heard():
+def test_a_node_counts_as_silent_only_after_the_grace_period_since_its_last_heartbeat():
     heart = nodes.Heart(since=0.0)
     lease = {'spec': {'renewTime': '1'}}
     heart.observe(node('a'), lease, 10.0)
@@ -372,7 +372,7 @@ def test_a_heart_is_silent_only_after_the_grace_since_it_was_last_heard():
         ([{'operator': 'Exists'}, {'key': 'k', 'operator': 'Exists', 'tolerationSeconds': 60}], 50.0),
     ],
 )
-def test_how_long_a_pod_tolerates_a_taint(tolerations, expected, now, ago):
+def test_a_pod_is_evicted_when_its_toleration_of_a_taint_runs_out(tolerations, expected, now, ago):
     taint = {'key': 'k', 'value': 'v', 'effect': 'NoExecute', 'timeAdded': ago(10)}
     soft = {'key': 'soft', 'effect': 'NoSchedule'}
     assert evict_in_s({'spec': {'tolerations': tolerations}}, [soft, taint], now) == expected
@@ -396,7 +396,7 @@ def test_each_node_gets_the_lowest_free_network():
     assert allocate('127.64.0.0/23', ['127.64.0.0/24', '127.64.1.0/24']) is None
 
 
-def test_pods_that_nobody_will_finish_are_removed(pod, golden):
+def test_pod_gc_removes_stranded_and_surplus_finished_pods(pod, golden):
     pods = [pod('fine'), pod('gone', node='lost'), pod('done', phase='Succeeded', age=500), pod('done-2', phase='Failed', age=100),
             pod('never', node='', deleting=True), pod('out', node='dead', deleting=True)]  # fmt: skip
     doomed = podgc.plan(pods, ['lost'], ['dead'], 1)
@@ -415,7 +415,7 @@ def decide(node: g.Node, *others: g.Node, **owners) -> list:
     return g.decide(graph, node, owners)
 
 
-def test_what_the_collector_does_with_one_object():
+def test_the_garbage_collector_decides_by_the_state_of_an_objects_owners():
     assert decide(owner_node('x', 'a'), a='solid') == []
     assert decide(owner_node('x', 'a'), a='absent') == [g.Delete('Background')]
     assert decide(owner_node('x', 'a', finalizers=['orphan']), a='absent') == [g.Delete('Orphan')]
@@ -440,7 +440,7 @@ def test_a_cycle_of_owners_is_broken():
     assert second == g.Delete('Foreground')
 
 
-def test_the_graph_says_who_must_be_looked_at():
+def test_a_change_of_the_owner_graph_returns_the_objects_to_recheck():
     graph = g.Graph()
     assert graph.put(owner_node('owner')) == set()
     assert graph.put(owner_node('child', 'owner')) == {'child'}

@@ -75,11 +75,11 @@ def judged(csr: dict) -> str:
     return 'signed'
 
 
-def test_every_rule_of_a_signer_has_its_words(golden):
+def test_each_signer_rule_is_refused_with_its_golden_message(golden):
     golden('certificates-signers', {name: judged(signing(*asked)) for name, asked in REQUESTS.items()})
 
 
-def test_requests_are_cleared_away_by_what_became_of_them(golden, ago):
+def test_certificate_requests_expire_according_to_their_outcome(golden, ago):
     def left(*conditions: dict, issued: str = '', ends: datetime | None = None) -> float | None:
         status = {'conditions': [*conditions], 'certificate': issued}
         certificate = SimpleNamespace(not_valid_after_utc=ends) if ends is not None else None
@@ -102,7 +102,7 @@ def test_requests_are_cleared_away_by_what_became_of_them(golden, ago):
 
 
 @given(st.none() | st.integers(-1000, 10**9), st.floats(600, 10**8))
-def test_a_certificate_never_outlives_what_the_signer_allows_nor_is_it_useless(asked, most):
+def test_a_certificates_lifetime_is_between_ten_minutes_and_the_signers_limit(asked, most):
     spec = {} if asked is None else {'expirationSeconds': asked}
     assert 600 <= certificates.lifetime_s({'spec': spec}, most) <= most
 
@@ -110,7 +110,7 @@ def test_a_certificate_never_outlives_what_the_signer_allows_nor_is_it_useless(a
 # --- nodes
 
 
-def test_networks_of_nodes(golden):
+def test_node_network_allocation_matches_the_golden_file(golden):
     golden('nodeipam', {
         'first': allocate('127.64.0.0/16', []),
         'gap': allocate('127.64.0.0/16', ['127.64.0.0/24', '127.64.2.0/24']),
@@ -158,7 +158,7 @@ TOLERATIONS = st.fixed_dictionaries({}, optional={
 })  # fmt: skip
 
 
-def test_how_long_taints_are_tolerated(golden):
+def test_toleration_times_match_the_golden_file(golden):
     def left(*tolerations: dict, taints: tuple[dict, ...] = (TAINTS[0],), since_s: float = 10) -> float | None:
         added = format_micro(NOW - timedelta(seconds=since_s))
         tolerant = {'spec': {'tolerations': [*tolerations]}}
@@ -178,7 +178,7 @@ def test_how_long_taints_are_tolerated(golden):
 
 
 @given(st.lists(TOLERATIONS, max_size=4), st.lists(st.sampled_from(TAINTS), max_size=4), TOLERATIONS)
-def test_tolerating_more_taints_for_ever_never_brings_an_eviction_forward(tolerations, taints, more):
+def test_adding_unlimited_tolerations_never_makes_an_eviction_earlier(tolerations, taints, more):
     dated = [{**t, 'timeAdded': format_micro(NOW)} for t in taints]
     now = evict_in_s({'spec': {'tolerations': tolerations}}, dated, NOW)
     assert now is None or now >= 0
@@ -237,7 +237,7 @@ def test_a_budget_never_allows_what_would_leave_too_few(ready, bound, at_least, 
     assert again == status, 'nothing changed, nothing is written'
 
 
-def test_pods_that_nobody_controls_are_told_of_where_a_whole_must_be_known():
+def test_a_budget_that_needs_a_total_reports_pods_without_a_controller():
     owned = pod('a', ownerReferences=[{'kind': 'ReplicaSet', 'name': 'r', 'uid': 'r', 'controller': True}])
     selector = {'matchLabels': {'app': 'web', 'a': 'b'}, 'matchExpressions': [
         {'key': 'tier', 'operator': 'In', 'values': ['x', 'y']},
@@ -266,7 +266,7 @@ def test_a_disruption_that_did_not_happen_is_taken_back_after_two_minutes(condit
 
 
 @given(st.lists(st.tuples(st.integers(0, 4000), st.booleans()), max_size=10))
-def test_what_a_namespace_uses_is_the_sum_of_what_has_not_ended(wanted):
+def test_quota_usage_is_the_sum_over_unfinished_pods(wanted):
     hard = {'pods': '100', 'requests.cpu': '100'}
     counted = []
     for n, (milli, over) in enumerate(wanted):
@@ -286,7 +286,7 @@ def test_what_a_namespace_uses_is_the_sum_of_what_has_not_ended(wanted):
 @given(
     st.integers(0, 8), st.lists(st.sampled_from(['Pending', 'Running', 'Failed', 'Succeeded', 'going']), max_size=12)
 )
-def test_a_replica_set_asks_for_exactly_what_is_missing_and_takes_only_what_is_too_much(wanted, phases):
+def test_a_replica_set_creates_exactly_the_missing_pods_and_deletes_only_the_surplus(wanted, phases):
     owner = {'metadata': {'name': 'rs', 'namespace': 'default', 'uid': 'rs', 'generation': 1}}
     owner['spec'] = {'replicas': wanted, 'template': {'metadata': {'labels': {}}}}
     pods = []
@@ -322,7 +322,7 @@ def test_slices_show_every_pod_once_none_is_too_long_and_the_next_pass_writes_no
     assert (again.create, again.update, again.delete) == ((), (), ())
 
 
-def test_the_first_pass_over_jobs_of_every_kind(golden):
+def test_the_first_pass_over_each_kind_of_job_matches_the_golden_file(golden):
     def first(**spec) -> dict:
         template = {'spec': {'restartPolicy': 'Never', 'containers': CONTAINERS}}
         meta = {'name': 'j', 'namespace': 'default', 'uid': 'j', 'generation': 1}
@@ -385,7 +385,7 @@ def thing(name: str, *owners: str, kind: str = 'Pod', blocks: bool = False, **me
     }}  # fmt: skip
 
 
-def test_what_becomes_of_dependents(golden):
+def test_garbage_collection_of_dependents_matches_the_golden_file(golden):
     def said(obj: dict, owners: dict, *others: dict) -> list[str]:
         graph = graph_of(obj, *others)
         node = node_of(PODS if obj['kind'] == 'Pod' else REPLICASETS, obj)
@@ -407,7 +407,7 @@ def test_what_becomes_of_dependents(golden):
     })  # fmt: skip
 
 
-def test_endpoints_of_a_service_that_prefers_near_ones_are_hinted_to_their_own_zone():
+def test_a_service_that_prefers_close_endpoints_gets_zone_hints():
     service = {'metadata': {'name': 's', 'namespace': 'd'}, 'spec': {'trafficDistribution': 'PreferClose'}}
     pod = {'metadata': {'name': 'p', 'namespace': 'd', 'uid': 'u'}, 'status': {'podIP': '127.64.0.2'}}
     ready = {**pod, 'status': {**pod['status'], 'conditions': [{'type': 'Ready', 'status': 'True'}]}}

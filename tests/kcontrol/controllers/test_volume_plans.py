@@ -60,13 +60,13 @@ def claim(name: str, size: str = '1Gi', completed: bool = False, **spec) -> dict
         ('misbound', claim('c', completed=True, volumeName='v'), [volume('v', claim=claim('other'))], None),
     ],
 )  # fmt: skip
-def test_what_becomes_of_a_claim(name, asked, volumes, storage, golden):
+def test_the_plan_for_a_claim_matches_the_golden_file(name, asked, volumes, storage, golden):
     step = binding.plan_claim(asked, {name_of(v): v for v in volumes}, storage)
     said = dataclasses.asdict(step) | {'bind': name_of(step.bind) if step.bind else None}
     golden(f'volumebinder-claim-{name}', said)
 
 
-def test_what_becomes_of_a_volume(golden):
+def test_the_plan_for_a_volume_matches_the_golden_file(golden):
     mine = claim('c', volumeName='v')
     golden('volumebinder-volume', {
         'free': dataclasses.asdict(binding.plan_volume(volume('v'), None)),
@@ -91,7 +91,7 @@ def test_what_becomes_of_a_volume(golden):
     })  # fmt: skip
 
 
-def test_a_claim_that_waits_says_for_which_pods():
+def test_a_waiting_claim_names_the_pods_that_it_waits_for():
     storage = {'provisioner': 'p', 'volumeBindingMode': 'WaitForFirstConsumer'}
     asked = claim('c', storageClassName='fast')
     notes = [binding.plan_claim(asked, {}, storage, waiting=pods).note for pods in ((), ('a',), ('a', 'b'))]
@@ -144,7 +144,7 @@ def test_a_lost_claim_has_no_capacity():
     st.lists(st.integers(1, 9), min_size=1, max_size=8),
     st.randoms(use_true_random=False),
 )
-def test_no_two_claims_get_one_volume_in_whatever_order_they_are_looked_at(sizes, asks, chance):
+def test_no_two_claims_get_one_volume_in_any_order_of_passes(sizes, asks, chance):
     volumes = {f'v{i}': volume(f'v{i}', f'{s}Gi') for i, s in enumerate(sizes)}
     claims = {f'c{i}': claim(f'c{i}', f'{s}Gi') for i, s in enumerate(asks)}
     taken: dict[str, str] = {}

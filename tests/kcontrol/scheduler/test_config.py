@@ -112,13 +112,13 @@ def test_an_ignored_group_covers_only_extended_resources(configured, node, pod):
         ),
     ],
 )
-def test_a_mistake_is_named_in_one_line(tmp_path, text, message):
+def test_a_mistake_in_the_configuration_is_named_in_one_line(tmp_path, text, message):
     (path := tmp_path / 'scheduler.yaml').write_text(f'{HEAD}{text}\n')
     with pytest.raises(BadSetting, match=f'^--scheduler-config {path}: .*{re.escape(message)}.*$'):
         read_policy(path, Env.real())
 
 
-async def test_the_manuals_file_packs_one_deployment_and_spreads_another(tmp_path):
+async def test_the_manuals_configuration_packs_one_deployment_and_spreads_another(tmp_path):
     manual = (Path(__file__).parents[3] / 'docs' / 'scheduler.md').read_text()
     settings = {'manager': {'scheduler_config': (path := tmp_path / 'scheduler.yaml')}}
     with pytest.raises(UsageError, match=r'scheduler\.yaml: No such file'):

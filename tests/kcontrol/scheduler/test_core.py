@@ -41,7 +41,7 @@ def test_without_nodes_the_pod_waits_for_the_first_one(bench, node, pod):
         ('1', '1', '', True),
     ],
 )
-def test_a_pod_that_is_resized_counts_with_what_it_wants_and_what_it_has(
+def test_a_pod_being_resized_counts_with_the_larger_of_its_requested_and_allocated_resources(
     bench, node, pod, *, wanted, given, reason, fits
 ):
     bench.nodes(node('n', cpu='4'))
@@ -105,7 +105,7 @@ def test_a_pod_whose_binding_is_under_way_is_not_decided_again(bench, node, pod)
     assert bench.core.next() is None
 
 
-def test_a_namesake_with_another_uid_is_another_pod(bench, node, pod):
+def test_a_pod_of_the_same_name_with_another_uid_is_another_pod(bench, node, pod):
     bench.nodes(node('n', cpu='1'))
     first = pod('a', cpu='1', uid='1')
     bench.pods(first)
@@ -154,7 +154,7 @@ def test_uncordoning_a_node_wakes_the_pod_that_waits(bench, node, pod):
     assert bench.run() == {'p': 'n'}
 
 
-def test_the_same_seed_decides_alike(node, pod):
+def test_the_same_seed_gives_the_same_decisions(node, pod):
     def run(seed: int) -> list[str]:
         core = Core(DEFAULT_POLICY, random.Random(seed), lambda: 0.0)
         for i in range(20):
@@ -189,7 +189,7 @@ STEP = st.one_of(
 
 
 class World:
-    """An API of sorts: what is bound here is the truth that the properties are stated about."""
+    """A minimal API. What is bound here is the truth that the properties are stated about."""
 
     def __init__(self, make_node, make_pod) -> None:
         self.now = 0.0

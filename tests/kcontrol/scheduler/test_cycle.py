@@ -32,9 +32,9 @@ class Api:
         self.stolen: dict[str, str] = {}
         """Pods that another scheduler binds an instant earlier."""
         self.taken: set[str] = set()
-        """Volumes that somebody else changes an instant earlier."""
+        """Volumes that another client changes an instant earlier."""
         self.evicts = True
-        """False: what is deleted takes its time."""
+        """If False, a deleted pod stays for a while."""
         self.changed = asyncio.Event()
 
     def put(self, plural: str, obj: Obj) -> Obj:
@@ -164,7 +164,7 @@ async def test_a_binding_that_did_not_arrive_is_made_again(api, node, pod):
     assert api.bindings == [('p', 'n')]
 
 
-async def test_a_pod_that_somebody_else_bound_keeps_its_node(api, node, pod):
+async def test_a_pod_that_another_scheduler_bound_keeps_its_node(api, node, pod):
     api.stolen = {'p': 'm'}
     api.put('nodes', node('n', cpu='1'))
     api.put('nodes', node('m', cpu='1', unschedulable=True))

@@ -40,7 +40,7 @@ def test_unrelated_pods_claims_and_heartbeats_wake_no_pod(bench, node, pod, rule
 @pytest.mark.parametrize(
     'flaw', [{'cpu': '1'}, {'labels': {}}, {'unschedulable': True}, {'taints': [{'key': 'k', 'effect': 'NoSchedule'}]}]
 )
-def test_a_new_node_wakes_a_pod_only_if_it_lacks_the_flaw_of_the_others(bench, node, pod, flaw):
+def test_a_new_node_wakes_a_pod_only_if_the_pod_may_fit_it(bench, node, pod, flaw):
     good = {'labels': {'disk': 'ssd'}}
     bench.nodes(node('a', **good | flaw))
     bench.failure(pod('p', cpu='2', nodeSelector=good['labels']))

@@ -26,7 +26,7 @@ def test_a_taint_keeps_off_pods_that_do_not_tolerate_it(node, pod, verdict, tole
     assert reasons == (() if fits else ('node(s) had untolerated taint {team: a}',))
 
 
-def test_a_soft_taint_keeps_nobody_off_but_counts_against_the_node(node, pod, verdict, bench):
+def test_a_prefer_no_schedule_taint_rejects_no_pod_but_lowers_the_score(node, pod, verdict, bench):
     soft = [{'key': 'old', 'effect': 'PreferNoSchedule'}]
     assert verdict(pod('p'), node('n', taints=soft), []) == ()
     bench.nodes(node('old', taints=soft), node('new'))
@@ -48,7 +48,7 @@ def test_a_cordoned_node_takes_only_pods_that_tolerate_it(node, pod, verdict):
         ('Exists', [], True), ('DoesNotExist', [], False),
     ],
 )  # fmt: skip
-def test_node_affinity_operators_on_a_label_that_is_there(node, pod, verdict, operator, values, fits):  # noqa: PLR0917
+def test_node_affinity_operators_are_evaluated_on_a_present_label(node, pod, verdict, operator, values, fits):  # noqa: PLR0917
     rule = {'key': 'disk', 'operator': operator, 'values': values}
     affinity = _required({'matchExpressions': [rule]})
     assert verdict(pod('p', affinity=affinity), node('n', labels={'disk': 'ssd'}), []) == (() if fits else (AFFINITY,))
@@ -59,7 +59,7 @@ def test_node_affinity_operators_on_a_label_that_is_there(node, pod, verdict, op
     [('In', ['ssd'], False), ('NotIn', ['ssd'], True), ('Exists', [], False), ('DoesNotExist', [], True),
      ('Gt', ['1'], False), ('Lt', ['1'], False)],
 )  # fmt: skip
-def test_node_affinity_operators_on_a_label_that_is_missing(node, pod, verdict, operator, values, fits):  # noqa: PLR0917
+def test_node_affinity_operators_are_evaluated_on_a_missing_label(node, pod, verdict, operator, values, fits):  # noqa: PLR0917
     rule = {'key': 'disk', 'operator': operator, 'values': values}
     affinity = _required({'matchExpressions': [rule]})
     assert verdict(pod('p', affinity=affinity), node('n'), []) == (() if fits else (AFFINITY,))
@@ -70,12 +70,12 @@ def test_node_affinity_operators_on_a_label_that_is_missing(node, pod, verdict, 
     [('8', 'Gt', '4', True), ('4', 'Gt', '4', False), ('2', 'Lt', '4', True), ('4', 'Lt', '4', False),
      ('many', 'Gt', '4', False), ('8', 'Gt', 'x', False)],
 )  # fmt: skip
-def test_greater_and_less_compare_whole_numbers(node, pod, verdict, label, operator, bound, fits):  # noqa: PLR0917
+def test_the_gt_and_lt_operators_compare_whole_numbers(node, pod, verdict, label, operator, bound, fits):  # noqa: PLR0917
     affinity = _required({'matchExpressions': [{'key': 'cores', 'operator': operator, 'values': [bound]}]})
     assert verdict(pod('p', affinity=affinity), node('n', labels={'cores': label}), []) == (() if fits else (AFFINITY,))
 
 
-def test_terms_are_alternatives_and_their_expressions_all_needed(node, pod, verdict):
+def test_any_node_selector_term_suffices_but_all_its_expressions_must_match(node, pod, verdict):
     ssd = {'key': 'disk', 'operator': 'In', 'values': ['ssd']}
     gpu = {'key': 'gpu', 'operator': 'Exists'}
     n = node('n', labels={'disk': 'ssd'})
@@ -85,7 +85,7 @@ def test_terms_are_alternatives_and_their_expressions_all_needed(node, pod, verd
     assert verdict(pod('p', affinity=_required({})), n, []) == (AFFINITY,)
 
 
-def test_match_fields_name_the_node_and_the_others_are_refused(node, pod, bench):
+def test_match_fields_selects_the_named_node_and_rejects_the_others(node, pod, bench):
     field = {'key': 'metadata.name', 'operator': 'In', 'values': ['b']}
     bench.nodes(node('a'), node('b'), node('c'))
     bench.pods(pod('p', affinity=_required({'matchFields': [field]})))
@@ -160,7 +160,7 @@ def test_the_emptiest_node_is_preferred(node, pod, bench):
     assert bench.run() == {'p': 'idle'}
 
 
-def test_use_of_cpu_and_memory_in_like_proportion_is_preferred(node, pod, bench):
+def test_balanced_use_of_cpu_and_memory_is_preferred(node, pod, bench):
     bench.nodes(node('cpu-taken', cpu='10', memory='10Gi'), node('memory-taken', cpu='10', memory='10Gi'))
     bench.pods(pod('a', cpu='4', nodeName='cpu-taken'), pod('b', memory='4Gi', nodeName='memory-taken'))
     bench.pods(pod('p', cpu='4', memory='100Mi'))

@@ -1,4 +1,4 @@
-"""Who has to go, and where."""
+"""Which pods are preempted, and on which node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def names(failure):
     return {v.name for v in failure.victims}
 
 
-def test_the_fewest_and_least_important_pods_go(bench, node, pod):
+def test_the_fewest_and_least_important_pods_are_preempted(bench, node, pod):
     bench.nodes(node('n', cpu='4'))
     bench.pods(
         pod('low', cpu='1', priority=1, nodeName='n'),
@@ -56,7 +56,7 @@ def test_preemption_says_why_it_helps_on_no_node(bench, node, pod):
     )
 
 
-def test_a_policy_of_never_preempts_nobody(bench, node, pod):
+def test_a_pod_with_preemption_policy_never_preempts_no_pod(bench, node, pod):
     bench.nodes(node('n', cpu='1'))
     bench.pods(pod('low', cpu='1', nodeName='n'))
     failure = bench.failure(pod('p', cpu='1', priority=9, preemptionPolicy='Never'))
@@ -76,7 +76,7 @@ def test_the_room_is_kept_for_the_preemptor_and_taken_when_the_victim_is_gone(be
     assert bench.run() == {'vip': 'n'}
 
 
-def test_the_room_is_kept_before_the_status_says_so(bench, node, pod):
+def test_the_room_is_reserved_before_the_pods_status_names_the_node(bench, node, pod):
     bench.nodes(node('n', cpu='1'))
     victim = pod('low', cpu='1', nodeName='n')
     bench.pods(victim)
@@ -100,7 +100,7 @@ def test_a_more_important_preemptor_ends_the_nomination_of_a_lesser_one_which_lo
     assert bench.run() == {'vip': 'n', 'mid': 'm'}
 
 
-def test_while_its_victims_terminate_a_pod_preempts_nobody_else(bench, node, pod):
+def test_a_pod_does_not_preempt_again_while_its_victims_terminate(bench, node, pod):
     bench.nodes(node('n', cpu='1'), node('m', cpu='1'))
     victim = pod('low', cpu='1', nodeName='n')
     victim['metadata']['deletionTimestamp'] = '2026-01-01T00:00:00Z'
@@ -158,7 +158,7 @@ def test_candidates_are_compared_by_violations_then_importance_then_number(pod, 
     assert cheapest(made).node == cheapest(made[::-1]).node == 'left'
 
 
-def test_of_equal_candidates_the_one_whose_victims_started_last_goes(pod):
+def test_among_equal_candidates_the_node_whose_victims_started_last_is_chosen(pod):
     old, new = (
         Candidate(n, (parse_pod(pod(n, status={'startTime': at})),), 0)
         for n, at in (('old', '2026-01-01T00:00:00Z'), ('new', '2026-01-02T00:00:00Z'))

@@ -41,7 +41,7 @@ def test_the_highest_priority_goes_first_and_equals_in_order_of_arrival(clocked,
     assert clocked.queue.pop() is None
 
 
-def test_an_unschedulable_pod_wakes_only_for_what_may_help(clocked, info):
+def test_an_unschedulable_pod_wakes_only_for_changes_that_may_help(clocked, info):
     clocked.queue.put(info('a'))
     clocked.refuse('Fit')
     clocked.now = 60.0
@@ -51,7 +51,7 @@ def test_an_unschedulable_pod_wakes_only_for_what_may_help(clocked, info):
     assert clocked.queue.pop().name == 'a'
 
 
-def test_a_woken_pod_serves_its_growing_back_off(clocked, info):
+def test_a_woken_pod_still_waits_for_its_growing_back_off(clocked, info):
     clocked.queue.put(info('a'))
     waits = []
     for _ in range(6):
@@ -65,7 +65,7 @@ def test_a_woken_pod_serves_its_growing_back_off(clocked, info):
 
 
 @pytest.mark.parametrize(('node', 'place'), [('open', Place.BACKOFF), ('closed', Place.UNSCHEDULABLE)])
-def test_a_change_during_an_attempt_goes_through_the_hints(clocked, info, node, place):
+def test_a_change_during_an_attempt_is_checked_against_the_queueing_hints(clocked, info, node, place):
     clocked.queue.put(info('a'))
     pod = clocked.queue.pop()
     clocked.queue.happened(Happening.NODE_TAINTS, node)
@@ -109,7 +109,7 @@ def test_a_status_update_does_not_wake_a_pod_but_a_new_toleration_does(clocked, 
     assert clocked.queue.pop().name == 'a'
 
 
-def test_a_removed_pod_never_comes_out(clocked, info):
+def test_a_removed_pod_is_never_popped(clocked, info):
     clocked.queue.put(info('a'))
     clocked.queue.put(info('b'))
     clocked.queue.remove('uid-a')

@@ -24,18 +24,18 @@ def zones(bench, node):
     return bench
 
 
-def test_affinity_goes_to_the_zone_of_its_company(zones, pod):
+def test_pod_affinity_places_a_pod_in_the_zone_of_the_matching_pod(zones, pod):
     zones.pods(pod('db', labels={'app': 'db'}, nodeName='b1'))
     zones.pods(*(pod(f'p{i}', affinity={'podAffinity': {REQUIRED: [term(app='db')]}}) for i in range(4)))
     assert set(zones.run().values()) <= {'b1', 'b2'}
 
 
-def test_affinity_without_company_is_refused(zones, pod):
+def test_pod_affinity_without_a_matching_pod_is_unschedulable(zones, pod):
     failure = zones.failure(pod('p', affinity={'podAffinity': {REQUIRED: [term(app='db')]}}))
     assert "4 node(s) didn't match pod affinity rules." in failure.message
 
 
-def test_the_first_of_a_group_that_wants_its_own_kind_may_go_anywhere(zones, pod):
+def test_the_first_pod_of_a_self_affine_group_may_go_anywhere(zones, pod):
     rule = {'podAffinity': {REQUIRED: [term(app='x')]}}
     zones.pods(*(pod(f'p{i}', labels={'app': 'x'}, affinity=rule) for i in range(4)))
     placed = zones.run()
@@ -58,7 +58,7 @@ def test_affinity_looks_only_into_its_own_namespace_unless_told_otherwise(zones,
     assert placed['q'][0] == placed['r'][0] == 'b'
 
 
-def test_anti_affinity_puts_one_on_each_host(zones, pod):
+def test_anti_affinity_puts_one_pod_on_each_host(zones, pod):
     rule = {'podAntiAffinity': {REQUIRED: [term(HOST, app='x')]}}
     zones.pods(*(pod(f'p{i}', labels={'app': 'x'}, affinity=rule) for i in range(5)))
     placed = zones.run()
@@ -84,7 +84,7 @@ def test_room_opens_when_the_pod_with_the_anti_affinity_goes(zones, pod):
     assert zones.run()['q'][0] == 'a'
 
 
-def test_preferred_company_and_dislike_decide_between_equal_nodes(zones, pod):
+def test_preferred_affinity_and_anti_affinity_decide_between_equal_nodes(zones, pod):
     zones.pods(pod('db', labels={'app': 'db'}, nodeName='b1'), pod('noise', labels={'app': 'noise'}, nodeName='b2'))
     like = {'podAffinity': {PREFERRED: [{'weight': 50, 'podAffinityTerm': term(HOST, app='db')}]}}
     dislike = {'podAntiAffinity': {PREFERRED: [{'weight': 50, 'podAffinityTerm': term(app='noise')}]}}
@@ -109,7 +109,7 @@ def test_hard_spread_keeps_the_zones_level(zones, pod):
     assert sorted(sum(len(n.pods) for n in nodes if n.labels[ZONE] == z) for z in 'ab') == [3, 3]
 
 
-def test_hard_spread_refuses_what_would_tilt_it(zones, pod, node):
+def test_hard_spread_refuses_a_node_that_would_exceed_max_skew(zones, pod, node):
     zones.core.node_changed(None, node('b1', labels={ZONE: 'b'}, unschedulable=True))
     zones.core.node_changed(None, node('b2', labels={ZONE: 'b'}, unschedulable=True))
     zones.pods(pod('p0', labels={'app': 'x'}, topologySpreadConstraints=[spread()]))
@@ -118,7 +118,7 @@ def test_hard_spread_refuses_what_would_tilt_it(zones, pod, node):
     assert "2 node(s) didn't match pod topology spread constraints, 2 node(s) were unschedulable." in message
 
 
-def test_a_node_without_the_label_is_no_place_for_a_spread_pod(zones, pod, node):
+def test_a_node_without_the_topology_label_is_rejected_for_a_spread_pod(zones, pod, node):
     zones.nodes(node('bare'))
     zones.pods(*(pod(f'p{i}', labels={'app': 'x'}, topologySpreadConstraints=[spread()]) for i in range(8)))
     assert 'bare' not in zones.run().values()
@@ -132,7 +132,7 @@ def test_a_terminating_pod_does_not_count_for_spread(zones, pod):
     assert zones.run()['p'][0] == 'a'
 
 
-def test_min_domains_takes_missing_zones_for_empty_ones(zones, pod):
+def test_min_domains_counts_missing_zones_as_empty(zones, pod):
     zones.pods(pod('1', labels={'app': 'x'}, nodeName='a1'), pod('2', labels={'app': 'x'}, nodeName='b1'))
     rule = spread(minDomains=3)
     assert 'spread constraints' in zones.failure(
@@ -176,7 +176,7 @@ def test_match_label_keys_count_only_the_pods_own_revision(zones, pod):
     assert zones.run()['p'][0] == 'a'
 
 
-def test_the_counts_of_a_workload_go_with_its_last_pod(bench, node, pod):
+def test_the_spread_counts_of_a_workload_are_dropped_with_its_last_pod(bench, node, pod):
     bench.nodes(node('n'))
     tallies, question = bench.core.cache.tallies, Question((pod_selector({'matchLabels': {'app': 'a'}}, ('default',)),))
     first, last = (pod(name, labels={'app': 'a'}, nodeName='n') for name in 'pq')

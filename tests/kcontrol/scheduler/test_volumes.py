@@ -69,7 +69,7 @@ def world(bench, node):
          'persistentvolumeclaim "c" bound to non-existent persistentvolume "v"'),
     ],
 )  # fmt: skip
-def test_what_no_node_can_help_is_said_without_counting_nodes(world, pod, given, text):
+def test_a_claim_problem_that_affects_all_nodes_is_reported_without_node_counts(world, pod, given, text):
     world.add(*given)
     message = world.failure(pod('p', volumes=uses('c'))).message
     assert message == f'0/2 nodes are available: {text}. {UNHELPFUL}'
@@ -94,7 +94,7 @@ def test_an_ephemeral_volume_waits_for_its_own_claim(world, pod):
         ([], '2 node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)'),
     ],
 )
-def test_a_bound_volume_has_to_be_there_and_within_reach(world, pod, volumes, text):
+def test_a_bound_volume_must_exist_and_be_reachable_from_the_node(world, pod, volumes, text):
     world.add(claim('c', volume='v'), *volumes)
     assert world.failure(pod('p', volumes=uses('c'))).message == f'0/2 nodes are available: {text}. {UNHELPFUL}'
     world.add(volume('v', 'b'))
@@ -136,7 +136,7 @@ def test_pods_that_share_a_claim_follow_the_first_choice(world, pod):
     assert first.choice == second.choice
 
 
-def test_a_volume_is_made_for_the_node_that_was_chosen_and_another_is_found_when_that_fails(world, pod):
+def test_a_volume_is_provisioned_for_the_chosen_node_and_another_node_is_found_if_that_fails(world, pod):
     topology = [{'matchLabelExpressions': [{'key': 'kubernetes.io/hostname', 'values': ['b']}]}]
     world.core.storage_changed('classes', None, storage('made', 'example.com/p', allowedTopologies=topology))
     asked = claim('c', class_='made')
@@ -156,14 +156,14 @@ def test_a_volume_is_made_for_the_node_that_was_chosen_and_another_is_found_when
     assert isinstance(world.core.next(), BindVolumes)
 
 
-def test_a_node_that_was_chosen_for_a_claim_is_the_only_one(world, pod):
+def test_a_pod_can_only_go_to_the_node_already_selected_for_its_claim(world, pod):
     world.core.storage_changed('classes', None, storage('made', 'example.com/p'))
     world.add(claim('c', class_='made', annotations={SELECTED_NODE: 'b'}))
     world.pods(pod('p', volumes=uses('c')))
     assert world.core.next().pod.node == 'b'
 
 
-def test_drivers_that_publish_their_capacity_are_not_asked_for_more(world, pod):
+def test_a_node_is_rejected_if_its_driver_reports_too_little_capacity(world, pod):
     world.core.storage_changed('classes', None, storage('made', 'example.com/p'))
     world.core.storage_changed(
         'drivers', None, {'metadata': {'name': 'example.com/p'}, 'spec': {'storageCapacity': True}}
@@ -180,7 +180,7 @@ def test_drivers_that_publish_their_capacity_are_not_asked_for_more(world, pod):
     assert world.core.next().pod.node == 'b'
 
 
-def test_what_does_not_come_true_in_time_is_given_up(world, pod):
+def test_a_volume_binding_that_does_not_complete_in_time_is_given_up(world, pod):
     world.add(claim('c'), volume('v', 'a'))
     world.pods(pod('p', volumes=uses('c')))
     asked = world.core.next()
@@ -192,7 +192,7 @@ def test_what_does_not_come_true_in_time_is_given_up(world, pod):
     assert world.core.next().choice == asked.choice
 
 
-def test_a_pod_that_goes_meanwhile_leaves_its_volume_to_others(world, pod):
+def test_a_pod_deleted_during_volume_binding_leaves_its_volume_to_others(world, pod):
     world.add(claim('c'), claim('d'), volume('v', 'a'))
     gone = pod('p', volumes=uses('c'))
     world.pods(gone)

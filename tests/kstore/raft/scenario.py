@@ -150,7 +150,7 @@ class Scenario:
         self.cut.clear()
 
     def do_restart(self, b: Block) -> None:
-        """Whatever was not confirmed is lost."""
+        """Restart a member, which loses every write that was not confirmed."""
         i = int(b.words[0])
         self.network = [m for m in self.network if m.to != i]
         self.add(i, self.stores[i])

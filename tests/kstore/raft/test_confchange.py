@@ -65,7 +65,7 @@ def test_an_explicit_transition_does_not_leave_by_itself() -> None:
     assert confchange.apply(joint, ConfChange()) == ConfState((1, 2, 3, 4))
 
 
-def test_leaving_turns_waiting_voters_into_learners() -> None:
+def test_leaving_a_joint_membership_turns_waiting_voters_into_learners() -> None:
     joint = ConfState((2, 3, 4), (1, 2, 3), (5,), (1,), True)
     assert confchange.apply(joint, ConfChange()) == ConfState((2, 3, 4), (), (1, 5))
 
@@ -79,12 +79,12 @@ def test_leaving_turns_waiting_voters_into_learners() -> None:
         (THREE, '', 'not joint'),
     ],
 )
-def test_a_change_that_is_not_allowed_says_why(start: ConfState, text: str, why: str) -> None:
+def test_a_refused_membership_change_states_the_reason(start: ConfState, text: str, why: str) -> None:
     with pytest.raises(ConfChangeRefused, match=why):
         confchange.apply(start, change(text))
 
 
-def test_two_voters_at_once_are_no_simple_change() -> None:
+def test_a_change_of_two_voters_is_not_a_simple_change() -> None:
     with pytest.raises(ConfChangeRefused, match='more than one voter'):
         confchange.simple(THREE, confchange.parse('v4 v5'))
 
@@ -115,7 +115,7 @@ def test_a_change_survives_its_encoding() -> None:
 
 
 @pytest.mark.parametrize('data', [b'', b'\xc1', b'\x93\x01\x02\x03', b'\x93\x91\x92\x09\x01\x00\xa0'])
-def test_garbage_is_no_change(data: bytes) -> None:
+def test_garbage_does_not_decode_as_a_change(data: bytes) -> None:
     with pytest.raises(ValueError, match='bad membership change'):
         ConfChange.decode(data)
 
@@ -126,7 +126,7 @@ def test_a_membership_that_contradicts_itself_is_found() -> None:
             confchange.check(conf)
 
 
-def test_a_membership_reads_well() -> None:
+def test_a_membership_is_described_in_one_readable_line() -> None:
     assert confchange.describe(ConfState((1, 2), (2, 3), (4,), (3,), True)) == (
         'voters=(1 2)&&(2 3) learners=(4) learners_next=(3) auto-leave'
     )

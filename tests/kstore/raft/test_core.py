@@ -52,7 +52,7 @@ def test_a_hole_in_the_stored_log_is_refused() -> None:
 
 @pytest.mark.parametrize(('conf', 'at_once'), [(ConfState((1,), (), (2,)), True), (ConfState((1, 2)), False),
                                                (ConfState((1,), (1, 2)), False), (ConfState((2,)), False)])  # fmt: skip
-def test_who_is_the_only_voter_waits_for_no_one(conf: ConfState, at_once: bool) -> None:
+def test_a_sole_voter_campaigns_at_once(conf: ConfState, at_once: bool) -> None:
     c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
     c.tick()
     assert (c.term > 1) == at_once
@@ -80,7 +80,7 @@ def test_a_refusal_tells_the_last_voter_that_the_other_was_removed(pre_vote, ter
     assert (cores[1].leader == 1) == leads
 
 
-def test_nobody_proposes_or_reads_without_a_leader() -> None:
+def test_proposals_and_reads_fail_without_a_leader() -> None:
     c = core()
     with pytest.raises(NotLeader, match='no leader is known'):
         c.propose(b'x')
@@ -103,7 +103,7 @@ NOISE = st.recursive(
 
 
 @given(st.lists(NOISE, max_size=14).map(tuple) | NOISE)
-def test_anything_from_the_wire_is_a_message_or_a_value_error(raw: object) -> None:
+def test_any_wire_value_decodes_to_a_message_or_raises_value_error(raw: object) -> None:
     try:
         Message.from_wire(raw)  # type: ignore[arg-type]
     except ValueError:
@@ -111,7 +111,7 @@ def test_anything_from_the_wire_is_a_message_or_a_value_error(raw: object) -> No
 
 
 @given(st.integers(0, 20), st.integers(0, 12), st.integers(0, 3), st.integers(0, 12), st.booleans())
-def test_odd_numbers_in_a_sound_message_never_crash_a_follower(
+def test_extreme_numbers_in_a_well_formed_message_never_crash_a_follower(
     kind: int, index: int, term: int, hint: int, reject: bool
 ) -> None:
     c = core()

@@ -13,11 +13,11 @@ GOLDEN = sorted((Path(__file__).parents[2] / 'golden' / 'raft').glob('*.txt'))
 
 
 @pytest.mark.parametrize('path', GOLDEN, ids=lambda p: p.stem)
-def test_scenario(path: Path, rewrite: bool) -> None:
+def test_a_scenario_prints_its_golden_output(path: Path, rewrite: bool) -> None:
     datadriven.run(path, Scenario().handle, rewrite=rewrite)
 
 
-def test_there_are_scenarios() -> None:
+def test_the_scenario_files_are_found() -> None:
     assert len(GOLDEN) >= 12
 
 

@@ -46,7 +46,7 @@ def test_a_seed_replays_bit_for_bit() -> None:
     assert simulate(7).checks == simulate(7).checks
 
 
-def test_the_histories_are_worth_checking() -> None:
+def test_the_simulated_histories_exercise_the_protocol() -> None:
     """Something commits, leaders change, snapshots and membership changes happen."""
     worlds: list[RaftWorld] = [simulate(seed) for seed in range(20)]
     assert sum(w.checks.commit for w in worlds) > 400

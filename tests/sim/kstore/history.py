@@ -12,7 +12,7 @@ from typing import Any
 from kstore.model import KeyValue
 
 NEVER = 1 << 60
-"""The end of an operation whose outcome nobody knows: it may take effect at any later moment, or not at all."""
+"""The end of an operation with an unknown outcome: it may take effect at any later moment, or not at all."""
 
 
 @dataclass(eq=False, slots=True)
@@ -30,8 +30,11 @@ class Operation:
     call: int
     end: int = NEVER
     result: Any = None
-    """None: unknown. Else by kind: (revision, key-value or None), revision, (revision, deleted), (revision, succeeded,
-    key-value or None), (revision, succeeded); or an exception that says for certain that nothing was done."""
+    """The answer; None if it is unknown.
+
+    By kind it is (revision, key-value or None), revision, (revision, deleted), (revision, succeeded, key-value or None)
+    or (revision, succeeded); or an exception that says for certain that nothing was done.
+    """
     hint: int = 0
     """For an unknown write: the revision at which its value was seen to appear; -1 when it never did."""
 

@@ -13,13 +13,13 @@ from tests.sim.kstore.ledger import Ended, Ledger, LogEvent
 from tests.sim.kstore.raft_world import Violation
 
 SLACK_S = 2.0
-"""What the end of a lease may be late by without a change of leader: a tick, a read round, a commit, a busy disk."""
+"""How late a lease may end without a change of leader: a tick, a read round, a commit, a busy disk."""
 DARK_S = 0.5
-"""How often the world looks whether anything was committed since it last looked."""
+"""The interval at which the world checks whether anything was committed."""
 
 
 class Dark(NamedTuple):
-    """When nobody could commit anything."""
+    """The periods in which the cluster could commit nothing."""
 
     moments: Sequence[float] = ()
     """Ends of spans of DARK_S without a commit, in virtual seconds."""
@@ -34,7 +34,10 @@ class Dark(NamedTuple):
 
 
 def linearizability(history: History, ledger: Ledger) -> list[Operation]:
-    """One order explains all answers; returns it. The ledger only tells which unknown writes happened, and when."""
+    """Find one order that explains all answers, and return it.
+
+    The ledger only tells which unknown writes happened, and when.
+    """
     appeared: dict[bytes, list[int]] = {}
     for revision, events in ledger.events.items():
         for is_put, _, version in events:
@@ -66,7 +69,7 @@ def _marker(op: Operation) -> bytes:
 
 
 def _refused(op: Operation) -> bool:
-    """Certainly nothing was done, and nothing is said about the state."""
+    """Whether the operation certainly did nothing, and its answer says nothing about the state."""
     return isinstance(op.result, Exception) and not isinstance(op.result, LeaseNotFound)
 
 
@@ -127,7 +130,7 @@ def glimpses(history: History, ledger: Ledger) -> None:
 
 
 def watch_guarantees(history: History, ledger: Ledger, agreed: int | None = None) -> None:
-    """Ordered, unique, atomic, complete, resumable, with true previous values and honest bookmarks.
+    """Check that watches are ordered, unique, atomic, complete and resumable, with true previous values and bookmarks.
 
     agreed: the revision up to which watches that stayed open must have told everything; None: the ledger's last.
     """
@@ -260,7 +263,7 @@ def _not_late(lease: LeaseRun, at: float, took_over: Sequence[float], dark: Dark
 
 
 def _goes_on(lease: LeaseRun, at: float, change: float, records: Sequence[tuple[float, int]], dark: Dark) -> None:
-    """The last leader gave the lease no more time than was on record of it."""
+    """Check that the last leader gave the lease no more time than its checkpoints recorded."""
     before = [remaining_s for moment, remaining_s in records if moment <= change][-1:] or [lease.ttl_s]
     after = [remaining_s for moment, remaining_s in records if moment > change]  # a withdrawal may still arrive
     on_record = max(before + after)

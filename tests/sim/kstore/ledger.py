@@ -34,7 +34,7 @@ class Ended:
 
 @dataclass
 class Ledger:
-    """See the module's text."""
+    """What each log entry and revision produced, compared across all members while they run."""
 
     now: Callable[[], int]
     clock: Callable[[], float]
@@ -50,7 +50,7 @@ class Ledger:
     revision: int = 1
 
     def attach(self, member: int, fsm: StoreFsm) -> None:
-        """Look over the shoulder of a state machine, from now until its member dies."""
+        """Record what a state machine applies, from now until its member dies."""
         apply, changed, revoked = fsm.apply, fsm.on_changes, fsm.on_revoked
 
         def applied(entries: Sequence[Entry]) -> list[bytes | None]:
@@ -95,12 +95,12 @@ class Ledger:
                 raise Violation(f'revision {revision} on member {member} is {found}, elsewhere {self.events[revision]}')
 
     def led(self, member: int, leader: int, term: int) -> None:
-        """Every member's word on who leads a term agrees."""
+        """Check that all members agree on the leader of a term."""
         if leader and self.leaders.setdefault(term, leader) != leader:
             raise Violation(f'member {member} takes {leader} for leader of {term}, others {self.leaders[term]}')
 
     def stands(self, member: int, fsm: StoreFsm) -> None:
-        """A state stands where others stood after the same entry, however it came there."""
+        """Check that a state has the same revision as the others after the same entry, however it got there."""
         index, revision = fsm.applied_index, fsm.store.revision
         if self.revisions.setdefault(index, revision) != revision:
             raise Violation(

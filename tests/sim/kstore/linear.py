@@ -56,7 +56,7 @@ class State:
 
 
 def step(state: State, op: Operation) -> State | None:
-    """The state after `op` answered as it did; None when it cannot have, here."""
+    """The state after `op`, given its answer; None if that answer is impossible in `state`."""
     known = op.end != NEVER
     if op.kind == 'end':
         return _end(state, op)
@@ -137,7 +137,10 @@ _STEPS = {'get': _get, 'put': _put, 'delete': _delete, 'cas': _cas, 'txn': _txn,
 
 @dataclass
 class Verdict:
-    """`order` explains the history; or nothing does, and `stuck` lists what could come next but cannot have."""
+    """The result of a search.
+
+    Either `order` explains the history, or `stuck` lists the possible next operations, none of which fits.
+    """
 
     order: list[Operation] | None
     longest: int = 0

@@ -52,7 +52,10 @@ class MembersWorld(StoreWorld):
         return {'data_dir': Path(f'/data-{machine.id}'), 'peers': peers, 'join': joins}
 
     def may_die_of(self, machine: Machine, reason: str) -> bool:
-        """A new member cannot create its log on a full disk. It has promised nothing, and is started again."""
+        """Whether a member may exit for this reason.
+
+        A new one cannot create its log on a full disk; it has promised nothing, and is started again.
+        """
         if os.strerror(errno.ENOSPC) in reason:
             return not wal.begun(Path(f'/data-{machine.id}/wal'), machine.host.disk)
         return super().may_die_of(machine, reason)
@@ -91,14 +94,17 @@ class MembersWorld(StoreWorld):
         await self._confirm(f'promote {member}', lambda: client.member_promote(member), 'is no learner')
 
     async def _remove(self, client: StoreClient, machine: Machine) -> None:
-        """Half of the removed members run on until their address is needed."""
+        """Remove a member. Half of the removed members run on until their address is needed."""
         await self._confirm(f'remove {machine.id}', lambda: client.member_remove(machine.id), 'is no member')
         del self._peers[machine.id]
         if self._choices.random() < 0.5:
             await self.kill(machine)
 
     async def _confirm(self, step: str, change: Callable[[], Awaitable[None]], done_before: str) -> None:
-        """done_before: the refusal which means that an earlier try had its effect."""
+        """Repeat a change until it is confirmed.
+
+        `done_before` is the refusal which means that an earlier try had its effect.
+        """
         self._step = step
         while True:
             try:

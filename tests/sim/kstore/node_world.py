@@ -29,7 +29,7 @@ DATA = Path('/data')
 
 
 class ListFsm:
-    """All commands in order. What it has on disk lags behind what it holds."""
+    """A state machine that lists all commands in order. Its durable part lags behind what it holds."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -54,7 +54,7 @@ class ListFsm:
         return results
 
     def publish(self) -> None:
-        """Nobody watches."""
+        """Do nothing, because there are no watches."""
 
     def persist(self) -> None:
         self._host.disk.replace(self._path, msgpack.packb((self.applied_index, self.commands)))
@@ -73,7 +73,10 @@ class ListFsm:
 
 
 class Frozen:
-    """`ListFsm.snapshot` begins late (it is a generator); the contract wants the view fixed at the call."""
+    """A snapshot whose view is fixed at the call, as the contract demands.
+
+    `ListFsm.snapshot` is a generator and begins late.
+    """
 
     def __init__(self, fsm: ListFsm) -> None:
         self._fsm = fsm

@@ -51,7 +51,7 @@ class RaftChecks:
                 raise Violation(f'leader {core.id} of term {core.term} lacks committed entry {index}')
 
     def voted(self, voter: int, term: int, candidate: int) -> None:
-        """One vote a term, also across restarts."""
+        """Check that a member votes once a term, also across restarts."""
         if self.votes.setdefault((voter, term), candidate) != candidate:
             raise Violation(f'{voter} voted for {self.votes[voter, term]} and {candidate} in term {term}')
 
@@ -79,7 +79,7 @@ class RaftChecks:
     def exists(self, entries: Sequence[Entry], before: int) -> None:
         """Log matching: index and term determine the entry and the one before it.
 
-        Asked of everything on a disk or on the wire: what a crash took before anybody saw it never was.
+        It is checked for every entry on a disk or on the wire. One that a crash took before that does not count.
         """
         for e in entries:
             known = self.entries.setdefault((e.index, e.term), (before, e.data))
@@ -249,7 +249,7 @@ class RaftWorld:
         self.limits: dict[str, Any] = {'append_bytes_max': 64, 'inflight_max': 4}
         self.late_copies = 0.0
         self.late: list[Message] = []
-        """Second copies that come when hardly anybody remembers the first."""
+        """Duplicates of messages, delivered long after the original."""
         self.compactions = 0.3
         if seed % 2 == 0:  # the others keep these figures, with which some of them found bugs
             self.limits = {'append_bytes_max': odd.choice([8, 64, 1000]), 'inflight_max': odd.choice([1, 4, 20])}
@@ -392,7 +392,7 @@ class RaftWorld:
             self.cut = set()
 
     def heal(self) -> None:
-        """Liveness: without faults, everybody agrees before long."""
+        """Check liveness: without faults, all members agree before long."""
         self.cut, self.drop, self.duplicate, self.reorder, self.lag = set(), 0, 0, 1, 0
         self.late, self.late_copies = [], 0.0
         for m in self.members.values():
@@ -408,7 +408,7 @@ class RaftWorld:
         raise Violation(f'no agreement after the faults: {states}')
 
     def calm(self) -> None:
-        """One tick for everyone, without faults; everything it leads to is done."""
+        """Give every member one tick without faults, and carry out everything that follows from it."""
         for m in self.members.values():
             m.core.tick()
             m.turn()
@@ -425,7 +425,7 @@ class RaftWorld:
         return max((m for m in self.members.values() if m.core.role is Role.LEADER), key=lambda m: m.core.term).core
 
     def rejoin(self) -> None:
-        """With pre-votes a member that was cut off for a while comes back without disturbing anybody.
+        """With pre-votes a member that was cut off for a while comes back without an election.
 
         Only with check-quorum, too: else nobody vouches for the leader, and an up-to-date log wins the pre-vote.
         """

@@ -102,7 +102,7 @@ class StoreWorld:
         self.lease_workers, self.chunk_bytes, self.history_records = 1, SNAPSHOT_CHUNK_BYTES, HISTORY_RECORDS
         self.stretch, self.contended = 1.0, False
         self.sleep_s = 0.5, 2.5
-        """How long a zombie sleeps."""
+        """The range of seconds for which a deposed leader (a zombie) is paused."""
         self.rest_s = 0.0
         """How long every feed rests, as those with many listeners do."""
         if seed % 2 and faults is None:
@@ -120,7 +120,7 @@ class StoreWorld:
         """Faults that struck, by kind."""
 
     def _be_nasty(self, rng: random.Random) -> None:
-        """More leases than one, faults that strike where it hurts, now and then a time long enough for checkpoints."""
+        """Make the seed harsher: several leases, targeted faults, and sometimes a run long enough for checkpoints."""
         self.faults += rng.sample(NASTY, 2)
         self.lease_workers, self.chunk_bytes, self.history_records = 3, rng.choice([200, 2000]), rng.choice([2, 20])
         theme = rng.random()
@@ -144,7 +144,7 @@ class StoreWorld:
         return {'data_dir': Path('/data'), 'peers': {m.id: m.address for m in self.machines}}
 
     async def _run(self, machine: Machine) -> None:
-        """What `kstore.server` does, without sockets of this world."""
+        """Run a member as `kstore.server` does, but without real sockets."""
         config = StoreConfig(id=machine.id, listen=machine.address, **self.place(machine), **self.options)
         env = machine.host.env
         env.disk.mkdir(config.data_dir)
@@ -170,7 +170,7 @@ class StoreWorld:
         self.ledger.led(member, leader, term)
 
     async def kill(self, machine: Machine) -> None:
-        """kill -9, or the power: unsynced bytes are lost; what the process still does reaches nobody."""
+        """Kill a member as a power cut does: unsynced bytes are lost, and nothing that it still does has an effect."""
         if machine.task is None:
             return
         self.world.net.kill(machine.host.name)
@@ -270,7 +270,7 @@ class StoreWorld:
         return True
 
     def _split(self, victim: Machine) -> None:
-        """One member, most likely the leader, is left alone with some of the clients."""
+        """Partition one member, most likely the leader, from the others, together with some of the clients."""
         others = [m.host.name for m in self.machines if m is not victim]
         clients = {f'client {n}' for n in range(CLIENTS)}
         mine = {n for n in sorted(clients) if self.rng.random() < 0.5}
@@ -279,7 +279,7 @@ class StoreWorld:
                 self.world.net.cut(a, b)
 
     async def _zombie(self, victim: Machine) -> None:
-        """It sleeps through an election and wakes up where nobody tells it."""
+        """Isolate the leader and pause it through an election, so that it wakes up without knowing of its successor."""
         victim = self.leader() or victim
         self._split(victim)
         victim.host.pause()
@@ -346,7 +346,7 @@ class StoreWorld:
         self.judge(agreed)
 
     async def _watch_the_dark(self) -> None:
-        """Note the time in which nothing was committed although there was work, or before all was healed."""
+        """Record the periods in which nothing was committed, until all faults are healed."""
         while not self.healed:
             index = max(self.ledger.entries, default=0)
             await asyncio.sleep(judges.DARK_S)

@@ -47,7 +47,7 @@ WHOLE = (
 )
 
 
-def test_a_whole_watch_is_accepted() -> None:
+def test_a_complete_watch_is_accepted() -> None:
     judges.watch_guarantees(watch(*WHOLE, closed=False), ledger())
     judges.previous_values(watch(*WHOLE), ledger(), 0)
 
@@ -73,12 +73,12 @@ def test_a_broken_watch_is_found(what: str, batches: Any) -> None:
     assert what in str(caught.value)
 
 
-def test_an_open_watch_must_see_the_end() -> None:
+def test_an_open_watch_must_see_the_end_of_the_history() -> None:
     with pytest.raises(Violation, match='missing'):
         judges.watch_guarantees(watch(*WHOLE[:2], closed=False), ledger())
 
 
-def test_progress_that_nobody_asked_for_is_found() -> None:
+def test_unrequested_progress_notices_are_found() -> None:
     with pytest.raises(Violation, match='nobody asked'):
         judges.watch_guarantees(watch(WHOLE[0], (3, ()), progress=False), ledger())
 
@@ -92,7 +92,7 @@ def test_a_wrong_or_missing_previous_value_is_found_unless_compacted() -> None:
     judges.previous_values(missing, ledger(), 4)
 
 
-def test_a_read_of_the_past_must_be_what_was() -> None:
+def test_a_read_of_a_past_revision_must_match_the_state_then() -> None:
     judges.glimpses(History(glimpses=[(K, 3, (b'3', 2, 3, 2, 0)), (K, 5, None)]), ledger())
     with pytest.raises(Violation, match='read'):
         judges.glimpses(History(glimpses=[(K, 4, (b'3', 2, 3, 2, 0))]), ledger())
@@ -124,7 +124,7 @@ def test_changes_of_leader_in_quick_succession_lengthen_a_lease_by_little() -> N
         judges.lease_safety(*lease(None, (0, 0.1)), [1.0, 2.0, 3.0], judges.Dark(), 30)
 
 
-def test_a_leader_that_gives_a_lease_more_than_was_on_record_of_it_is_found() -> None:
+def test_a_leader_that_extends_a_lease_beyond_its_checkpoint_is_found() -> None:
     history, book = lease(13.5, (0, 0.1))
     book.checkpoints[7] = [(5.0, 5)]
     judges.lease_safety(history, book, [8.0], judges.Dark(), 30)
@@ -153,7 +153,7 @@ def test_members_that_differ_and_events_that_do_not_add_up_are_found() -> None:
         judges.states_agree({1: whole}, book)
 
 
-def test_the_end_of_a_lease_is_not_taken_for_what_a_write_without_an_answer_did() -> None:
+def test_a_leases_end_is_not_credited_with_the_effect_of_an_unanswered_write() -> None:
     """The put at revision 3 took the key from lease 7 before that ended, which then deleted nothing."""
     found = Ledger(lambda: 0, lambda: 0.0)
     found.events[2] = ((True, K, (b'a', 2, 2, 1, 7)),)

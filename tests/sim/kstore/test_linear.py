@@ -91,20 +91,20 @@ BAD = {
 
 
 @pytest.mark.parametrize('name', GOOD)
-def test_a_good_history_has_an_order(name: str) -> None:
+def test_a_linearizable_history_is_accepted(name: str) -> None:
     verdict = linear.check(GOOD[name])
     assert verdict.order is not None, str(verdict)
 
 
 @pytest.mark.parametrize('name', BAD)
-def test_a_bad_history_has_none(name: str) -> None:
+def test_a_history_that_is_not_linearizable_is_rejected(name: str) -> None:
     verdict = linear.check(BAD[name])
     assert verdict.order is None
     assert 'no order explains it' in str(verdict)
 
 
 def explained(ops: list[Operation]) -> bool:
-    """By trying every order of every selection of the unknown operations."""
+    """Whether some order explains the operations, by trying every order of every selection of the unknown ones."""
     certain = [o for o in ops if o.end != NEVER]
     open_ = [o for o in ops if o.end == NEVER]
     for chosen in range(1 << len(open_)):

@@ -13,7 +13,7 @@ def test_nothing_acknowledged_is_lost_and_no_read_is_stale(seed: int) -> None:
     simulate(seed)
 
 
-def test_a_node_history_replays_bit_for_bit_and_does_something() -> None:
+def test_a_node_history_replays_bit_for_bit_and_is_not_empty() -> None:
     first, second = simulate(1, seconds=8), simulate(1, seconds=8)
     assert first.sequence == second.sequence
     assert first.world.clock.monotonic() == second.world.clock.monotonic()

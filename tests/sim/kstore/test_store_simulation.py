@@ -27,7 +27,7 @@ FOUND_BUGS = {
 
 @pytest.mark.sim
 @pytest.mark.parametrize('start', [0, 10, *(pytest.param(n, marks=MINUTES) for n in range(20, 60, 10))])
-def test_no_history_breaks_a_promise(start: int) -> None:
+def test_no_history_violates_a_guarantee_of_the_store(start: int) -> None:
     for seed in range(start, start + 10):
         try:
             simulate(seed)
@@ -49,7 +49,7 @@ def test_each_fault_strikes_and_is_survived(fault: str) -> None:
     assert any(w.done.get(fault) for w in worlds)
 
 
-def test_a_store_history_replays_bit_for_bit_and_does_something() -> None:
+def test_a_store_history_replays_bit_for_bit_and_is_not_empty() -> None:
     first, second = simulate(4), simulate(4)
     assert [str(op) for op in first.history.operations] == [str(op) for op in second.history.operations]
     assert first.world.clock.monotonic() == second.world.clock.monotonic()
@@ -59,12 +59,12 @@ def test_a_store_history_replays_bit_for_bit_and_does_something() -> None:
     assert first.history.leases
 
 
-def test_without_faults_nothing_is_uncertain() -> None:
+def test_without_faults_every_operation_has_a_known_outcome() -> None:
     world: StoreWorld = simulate(3, 5.0, members=3, faults=())
     assert all(op.end != NEVER for op in world.history.operations)
 
 
-def test_a_request_that_keeps_its_member_busy_for_longer_than_a_client_is_patient_is_answered_in_the_end() -> None:
+def test_a_request_that_outlasts_the_clients_silence_timeout_is_answered_in_the_end() -> None:
     world = StoreWorld(2, members=1, faults=())
     world.deadline_s = 30.0
 

@@ -34,7 +34,7 @@ class Workload:
         self.pace = pace
         """Mean seconds between two requests of one client."""
         self.contended = contended
-        """Everyone swaps one key most of the time."""
+        """Whether all clients swap the same key most of the time."""
         self.stop_watching = asyncio.Event()
         self._written = 0
         self._known: dict[bytes, int] = {}
@@ -82,7 +82,7 @@ class Workload:
             self._saw(key, reply.kv.mod_revision if reply.kv else 0)
 
     async def _glimpse(self, name: str, client: StoreClient, key: bytes) -> None:
-        """Read what one member has now, or what everyone had."""
+        """Read a key from one member's present state, or at a past revision."""
         with contextlib.suppress(StoreError):
             if self.rng.random() < 0.5:
                 reply = await client.get(key, serializable=True)
@@ -170,7 +170,7 @@ class Workload:
         return run
 
     async def _renew(self, client: StoreClient, run: LeaseRun) -> bool:
-        """Returns whether it is worth going on with this lease."""
+        """Renew a lease, and return whether it is worth going on with it."""
         loop = asyncio.get_running_loop()
         asked = loop.time()
         try:

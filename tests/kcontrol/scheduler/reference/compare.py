@@ -95,7 +95,7 @@ class Comparison:
         self.handlers[obj['kind']](self.objects[obj['kind']].pop(name(obj)), None)
 
     def new_pod(self):
-        """Often another replica."""
+        """A new pod, often another replica of the previous one."""
         self.made += 1
         if self.made == 1 or self.g.random() < 0.6:
             self.template = self.g.pod('')

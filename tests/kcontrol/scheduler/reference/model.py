@@ -65,7 +65,7 @@ def priority(pod):
 
 @cache
 def amount(text):
-    """The generator writes cpu with `m`."""
+    """Parse an amount as the generator writes it: cpu with `m`, memory with `Mi`."""
     return int(text[:-2]) * MI if text.endswith('Mi') else int(text.removesuffix('m'))
 
 
@@ -150,7 +150,7 @@ def targets(s, holder, term, pod):
 
 
 def constraints(s, pod, when):
-    """Each with the `selectors` that a counted pod matches."""
+    """The pod's spread constraints, each with the `selectors` that a counted pod matches."""
     if own := pod['spec']['topologySpreadConstraints']:
         return [{**c, 'selectors': [c['labelSelector'] or None]} for c in own if c['whenUnsatisfiable'] == when]
     services = [
@@ -194,12 +194,12 @@ def claim_names(pod):
 
 
 def claims(s, pod):
-    """None for a missing one."""
+    """The pod's claims, with None for a missing one."""
     return [s.others['PersistentVolumeClaim'].get(claim) for claim in claim_names(pod)]
 
 
 def volumes(s, pod):
-    """None for a missing one."""
+    """The volumes of the pod's claims, with None for a missing one."""
     return [claim and s.others['PersistentVolume'].get(claim['spec']['volumeName']) for claim in claims(s, pod)]
 
 
