@@ -14,6 +14,7 @@ from typing import Any, Protocol
 import orjson
 
 from kapi.errors import InternalError
+from kapi.registry.encoding import unstored
 from kapi.schemas.structural import Structural
 from kapi.storage.codec import encode
 from kapi.storage.entries import Entry
@@ -98,7 +99,9 @@ class VersionView:
 
     def _keep(self, entry: Entry, obj: Obj) -> Entry:
         same = entry.rv and obj is entry.obj
-        made = entry if same else Entry(entry.key, encode(obj), entry.rv)
+        made = (
+            entry if same else Entry(entry.key, encode(obj) if entry.rv else unstored(obj, 'resourceVersion'), entry.rv)
+        )
         entry.keep_served(self, made)
         if made is not entry:
             made.keep_served(self, made)

@@ -33,9 +33,8 @@ def normalize_resources(resources: Obj | None) -> None:
 
 @lru_cache(maxsize=quantity.CACHED_QUANTITIES)
 def _normalized(amount: str) -> str:
-    text = quantity.canonical(amount)
-    too_fine = text.endswith(('u', 'n')) and not text.startswith('-')
-    return quantity.canonical(f'{quantity.milli(text)}m') if too_fine else text
+    too_fine = quantity.canonical(amount).endswith(('u', 'n')) and not amount.startswith('-')
+    return quantity.canonical(f'{quantity.milli(amount)}m') if too_fine else quantity.served(amount)
 
 
 def is_extended(name: str) -> bool:

@@ -161,7 +161,7 @@ class ServiceAddresses:
 
     async def _take(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
         """Claim an address that the client has chosen."""
-        in_range = self.gives(key)
+        in_range = self.gives(key) or (dry_run and key.startswith(PORTS))  # upstream's dry run skips this check
         if in_range and await self._create(key, new, claimed, dry_run=dry_run):
             return
         address = key.rpartition('/')[2]

@@ -35,6 +35,7 @@ class Col:
     """One column of the server-side Table (`kubectl get`)."""
 
     name: str
+    """Empty for a last cell that upstream sends without a column."""
     value: str | CellOf
     """The cell's source: a dotted path into the object, or a function."""
     type: str = 'string'
@@ -72,6 +73,8 @@ class Alias:
     stored: Kind
     to_served: Callable[[Obj], Obj]
     to_stored: Callable[[Obj], Obj]
+    replaces_rules: bool = False
+    """Whether only the view's strategy validates a write through it."""
 
 
 @dataclass(frozen=True)

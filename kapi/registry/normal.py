@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import re
+from collections.abc import Iterable, Iterator
+from functools import reduce
 from typing import Any
-
-import orjson
 
 from kapi.registry.kind import Kind
 from kapi.schemas.builtin import find
@@ -14,8 +13,9 @@ from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
+Path = tuple[str | int, ...]
+
 _STRUCTS = frozenset({'metadata', 'spec', 'status'})
-_FRACTION = re.compile(rb'[0-9]{7}[mun]"')
 
 
 def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
@@ -39,27 +39,50 @@ def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
         meta['managedFields'] = managed
 
 
-def keep_rounded(kind: Kind, new: Obj, old: Obj) -> None:
-    """Keep a stored amount that release 0.2.0 rounded up to whole bytes.
+def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
+    """Keep the stored text of an amount that release 0.2.0 rewrote, so that sending it again changes no spec.
 
-    So sending `1.1Gi` again does not change the spec.
+    That release stored `1.125` as `1125m`, and rounded `1.1Gi` up to whole bytes.
     """
     spec, r = new.get('spec'), kind.resource
-    if (
-        spec != old.get('spec')
-        and _FRACTION.search(orjson.dumps(spec))
-        and (schema := find(r.group, r.version, r.kind))
-    ):
-        _rounded(schema.root.child('spec'), spec, old.get('spec'))
+    if spec != old.get('spec') and (schema := find(r.group, r.version, r.kind)):
+        _kept(schema.root.child('spec'), spec, old.get('spec'))
 
 
-def _rounded(node: Node | None, new: Any, old: Any) -> Any:
+def _kept(node: Node | None, new: Any, old: Any) -> Any:
+    """Only the parts that differ are visited."""
     if node is None or type(new) is not type(old):
         return new
-    if isinstance(new, dict):
-        new.update({key: _rounded(node.child(key), item, old.get(key)) for key, item in new.items()})
-    elif isinstance(new, list):
-        new[: len(old)] = [_rounded(node.items, *pair) for pair in zip(new, old, strict=False)]
-    elif node.type == 'quantity' and 2**20 < quantity.parse(new) < quantity.parse(old) == quantity.value(new):
-        return old
+    if type(new) is dict:
+        for key, item in new.items():
+            if item != (before := old.get(key)):
+                new[key] = _kept(node.child(key), item, before)
+    elif type(new) is list:
+        new[: len(old)] = [a if a == b else _kept(node.items, a, b) for a, b in zip(new, old, strict=False)]
+    elif node.type == 'quantity':
+        is_rounded = 2**20 < quantity.parse(new) < quantity.parse(old) == quantity.value(new)
+        return old if is_rounded or quantity.canonical(new) == old else new
     return new
+
+
+def empties(node: Node, value: Any, path: Path = ()) -> Iterator[Path]:
+    """The paths of empty lists, maps and bytes, before the normal form drops them."""
+    if node.type in {'array', 'map', 'bytes'} and value in ([], {}, ''):
+        yield path
+    elif node.type == 'object' and isinstance(value, dict):
+        for key in value.keys() & node.fields.keys():
+            yield from empties(node.fields[key], value[key], (*path, key))
+    elif node.type == 'array' and node.items and isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from empties(node.items, item, (*path, index))
+
+
+def dropped(obj: Obj, paths: Iterable[Path]) -> list[str]:
+    """The top-level fields in which one of these paths has no value; a default may have filled the others."""
+    return sorted({str(path[0]) for path in paths if reduce(_step, path, obj) is None})
+
+
+def _step(value: Any, key: Any) -> Any:
+    if isinstance(value, list):
+        return value[key] if key < len(value) else None
+    return value.get(key) if value else None

@@ -31,14 +31,17 @@ class Ownership:
         self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
         """The cached schema and ownable fields of built-in kinds, by apiVersion, kind and subresource."""
 
-    def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write) -> None:
+    def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
         """Make the writer the manager of the fields that it changes.
 
-        Call this before admission and the strategy change more.
+        Call this before admission and the strategy change more. `sent` is the request's metadata, which a write to a
+        custom resource's status owns although it is ignored.
         """
         if write.recorded:
             return
         metadata = new['metadata']
+        if kind.edition and write.subresource == 'status':
+            new = new | {'metadata': sent}
         if write.asked is not None and write.asked.alias is not None:
             kind = write.asked
             new, old = to_served(kind, new), old and to_served(kind, old)
@@ -77,7 +80,13 @@ class Ownership:
             others = (k for k in self._catalog.equivalents(kind) if k.resource != kind.resource)
             versions = {k.resource.api_version: self._version(k, kind) for k in others}
             ignored = kind.strategy.unowned.get(write.subresource, endpoint.ignored)
-            endpoint = replace(endpoint, zero=zero(node) or {}, ignored=ignored, versions=versions)
+            endpoint = replace(
+                endpoint,
+                zero=zero(node) or {},
+                ignored=ignored,
+                versions=versions,
+                resets=kind.strategy.separates_status,
+            )
             self._endpoints[key] = node, endpoint
         return node, endpoint
 

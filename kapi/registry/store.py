@@ -23,7 +23,7 @@ from kapi.registry import deletion, metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.encoding import encoded, unless_same, unstored
 from kapi.registry.kind import Kind
-from kapi.registry.normal import normalise
+from kapi.registry.normal import dropped, normalise
 from kapi.registry.options import DeleteOptions
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
@@ -130,7 +130,7 @@ class Registry:
         kind.strategy.default(obj)
         self.ownership.record(kind, obj, None, write)
         attributes = _attributes('CREATE', kind, namespace, write, obj=obj, old=None)
-        await self._mutate(attributes, obj, write)
+        await _mutate(self.admission, attributes, obj, write)
         if attributes.needs_defaults:
             kind.strategy.default(obj)
         if obj['metadata'].get('name') or not (base := obj['metadata'].get('generateName')):
@@ -146,12 +146,6 @@ class Registry:
                     raise
         raise AssertionError('unreachable')
 
-    async def _mutate(self, attributes: Attributes, obj: Obj, write: Write) -> None:
-        metadata.drop_repeated_owners(obj, write.warnings)
-        entries = obj['metadata'].get('managedFields')
-        await self.admission.mutate(attributes)
-        metadata.repair_admitted(obj, entries, write.warnings)
-
     async def _create_once(self, attributes: Attributes, obj: Obj, write: Write) -> Entry:
         kind, namespace, strategy = attributes.kind, attributes.namespace, attributes.kind.strategy
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
@@ -161,7 +155,7 @@ class Registry:
             normalise(kind, obj)
         if strategy.generation:
             obj['metadata']['generation'] = 1
-        errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))
+        errors = chain(metadata.validate_new(kind, obj), write.in_view(strategy.validate(obj, None), obj, None))
         _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
         _refuse(kind, obj, metadata.unsafe_names(obj['metadata']))
         name = obj['metadata']['name']
@@ -258,25 +252,27 @@ class Registry:
         metadata.check_name(new, name)
         metadata.check_version(kind, new, old)
         metadata.carry_over(new, old)
-        new = write.rules.shape(kind, new, old)
+        sent, new = new['metadata'], write.rules.shape(kind, new, old)
         strategy = kind.strategy
         write.rules.default(kind, new, old)
-        self.ownership.record(kind, new, old, write)
+        self.ownership.record(kind, new, old, write, sent)
         metadata.drop_repeated_owners(new, write.warnings)
         attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)
         if not write.admitted and self.admission.mutates(attributes):
             new = attributes.obj = clone(new)  # it may share parts with `old`
-            await self._mutate(attributes, new, write)
+            await _mutate(self.admission, attributes, new, write)
             strategy.default(new)
         write.warnings += strategy.adapt(new, old, self.gates)
         broken = list(metadata.validate_change(kind, new, old))
         if write.subresource:
             strategy.stamp_status(new, old, self.env.clock.wall)
-        errors = write.rules.check(kind, new, old)
+        errors = write.in_view(write.rules.check(kind, new, old), new, old)
         broken += (
             await self._off_loop(errors) if not write.subresource and strategy.is_slow_to_validate(new) else errors
         )
-        _refuse(kind, new, [*broken, *write.view_errors(new, old)])
+        if write.empties and (emptied := dropped(new, write.empties)):
+            broken += strategy.note_empty(new, old, emptied)
+        _refuse(kind, new, broken)
         if differ_only_in_time(new, old):
             new['metadata']['managedFields'] = old['metadata']['managedFields']
         warnings = strategy.status_warnings(new) if write.subresource == 'status' else strategy.warnings(new, old)
@@ -372,6 +368,13 @@ class Registry:
         """Run a lazy validation in a thread. Only one runs at a time: each competes with the loop for the GIL."""
         async with self._validating:
             return await self.env.disk.offload(list, errors)
+
+
+async def _mutate(admission: Chain, attributes: Attributes, obj: Obj, write: Write) -> None:
+    metadata.drop_repeated_owners(obj, write.warnings)
+    entries = obj['metadata'].get('managedFields')
+    await admission.mutate(attributes)
+    metadata.repair_admitted(obj, entries, write.warnings)
 
 
 def _attributes(

@@ -52,6 +52,10 @@ class Strategy:
     """The warning for a DELETE without a propagation policy, if the kind orphans its dependants by default."""
     status_on_create = False
     """A create may bring its status along (Node: the agent registers itself with one)."""
+    separates_status = True
+    """Whether an update leaves the status to /status, and each of the two owns only its part. False for ServiceCIDR."""
+    tells_empty: tuple[str, ...] = ()
+    """Top-level fields that upstream compares with reflect.DeepEqual, to which an empty list or map is not nil."""
     keeps_normal_form = False
     """Defaults and `prepare` leave a new object in its normal form, which saves a pass over it."""
     status_keeps: tuple[str, ...] = ()
@@ -98,6 +102,11 @@ class Strategy:
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         """The kind's own 422 rules, after metadata and schema were checked."""
         yield from ()
+
+    def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> Iterable[Invalid]:
+        """Count an update as a change of these fields of `tells_empty`, in which it has sent an empty list or map."""
+        new['metadata']['generation'] = int(old['metadata'].get('generation') or 0) + 1
+        return ()
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
         yield from ()

@@ -28,6 +28,7 @@ def definitions(kind: Kind) -> list[Obj]:
     return [
         {'name': c.name, 'type': c.type, 'format': c.format, 'description': c.description, 'priority': c.priority}
         for c in columns_of(kind)
+        if c.name
     ]
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any, Literal
 
 import orjson
@@ -14,7 +15,7 @@ import orjson
 from kapi.authn.user import User
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
-from kapi.registry.normal import keep_rounded, normalise
+from kapi.registry.normal import Path, keep_amounts, normalise
 from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import Invalid
 from kapi.storage.codec import clone
@@ -50,14 +51,14 @@ class Rules:
 
 class _Whole(Rules):
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
-        if kind.has_status:
+        if kind.has_status and kind.strategy.separates_status:
             _copy_status(new, old)
         return new
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare(new, old)
         normalise(kind, new, old)
-        keep_rounded(kind, new, old)
+        keep_amounts(kind, new, old)
         if kind.strategy.generation:
             metadata.bump_generation(new, old, kind.strategy.generation_metadata)
         return kind.strategy.validate(new, old)
@@ -80,7 +81,7 @@ class _Status(Rules):
 
     def endpoint(self, kind: Kind) -> Endpoint:
         keeps = kind.strategy.status_keeps
-        if not keeps:
+        if not keeps or kind.edition:
             return _EVERYTHING
         return Endpoint(ignored={'f:metadata': {} if '*' in keeps else {f'f:{name}': {} for name in keeps}})
 
@@ -142,10 +143,14 @@ class Write:
     """The handler builds an object of its own and at most reads the stored one, so it needs no draft."""
     asked: Kind | None = None
     """The kind of the URL, where that is a view of the one that is written."""
+    empties: Sequence[Path] = ()
+    """Where the request has an empty list or map in a field of `Strategy.tells_empty`."""
 
-    def view_errors(self, new: Obj, old: Obj | None) -> Iterable[Invalid]:
-        """The errors under the rules of the requested view, which may be stricter than those of the stored kind."""
-        return self.asked.strategy.validate(new, old) if self.asked and self.asked.alias else ()
+    def in_view(self, errors: Iterable[Invalid], new: Obj, old: Obj | None) -> Iterable[Invalid]:
+        """Add the errors under the rules of the requested view to those of the stored kind, or replace them."""
+        if self.asked is None or self.asked.alias is None:
+            return errors
+        return chain(() if self.asked.alias.replaces_rules else errors, self.asked.strategy.validate(new, old))
 
 
 def draft_of(old: Obj, fields: Iterable[str]) -> Obj:

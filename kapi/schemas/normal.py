@@ -172,7 +172,7 @@ def _number(value: Any) -> float:
 def _quantity(value: Any) -> str:
     if type(value) not in (str, int, float):
         raise ValueError
-    return quantity.canonical(str(value).strip())
+    return quantity.served(str(value).strip())
 
 
 def _time(value: Any) -> str | None:

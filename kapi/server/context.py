@@ -14,6 +14,7 @@ from kapi.authn.user import ANONYMOUS, User
 from kapi.faults.rule import Request
 from kapi.flow.fairness import Seat
 from kapi.registry.kind import Kind
+from kapi.registry.normal import Path
 from kapi.registry.options import WriteOptions
 from kapi.registry.write import WHOLE, Rules, Write
 from kapi.requestinfo import RequestInfo
@@ -64,6 +65,8 @@ class Context:
     rules: Rules = WHOLE
     """What an update through this URL may change."""
     warnings: list[str] = field(default_factory=list)
+    empties: list[Path] = field(default_factory=list)
+    """Shared with `Write.empties`, because a patch is decoded during the write."""
     reply: Reply | web.StreamResponse | None = None
     answer_headers: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
@@ -95,7 +98,14 @@ class Context:
     def write(self, options: WriteOptions) -> Write:
         """The write that this request asks for."""
         return Write(
-            self.user, options, self.warnings, self.annotations, self.info.subresource, self.rules, asked=self.kind
+            self.user,
+            options,
+            self.warnings,
+            self.annotations,
+            self.info.subresource,
+            self.rules,
+            asked=self.kind,
+            empties=self.empties,
         )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kapi.errors import BadRequest, UnsupportedMediaType
 from kapi.registry.kind import Kind
+from kapi.registry.normal import empties
 from kapi.registry.options import Validation, WriteOptions
 from kapi.schemas import protobuf
 from kapi.schemas.builtin import definitions
@@ -134,6 +135,9 @@ def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, stric
     """
     if type(meta := obj.get('metadata')) is dict and meta.get('managedFields') == []:
         meta['managedFields'] = [{}]  # the same request for a reset, in a form that normalising keeps
+    if kind.strategy.tells_empty and ctx.info.verb != 'create':
+        nodes = ctx.server.schemas.node(kind.resource).fields
+        ctx.empties[:] = [at for key in kind.strategy.tells_empty for at in empties(nodes[key], obj.get(key), (key,))]
     fine, warnings = ctx.server.schemas.conform(kind.resource, obj, validation, strict_error=strict_error)
     ctx.warnings.extend(warnings)
     if fine.get('metadata') is None:

@@ -8,6 +8,7 @@ Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery/pkg/util
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -80,12 +81,15 @@ class Endpoint:
     """If this is not empty, the endpoint discards changes of all other fields."""
     versions: dict[str, Version] = field(default_factory=dict)
     """The objects' other versions, by apiVersion. A version that is not listed has the same fields."""
+    resets: bool = True
+    """Whether a write of the object owns nothing in `status`, and a write of the status nothing in `spec`."""
 
     def counted(self, tree: Tree) -> Tree:
         return within(without(tree, self.ignored), self.only)
 
 
 _PLAIN = Endpoint()
+_VERSION = re.compile(r'v\d+((alpha|beta)\d+)?')
 _UNKEYED = b'\\":null'
 """In the JSON of a set, the mark of a list item that lacks a key."""
 _METADATA: Obj = {'f:metadata': {}}
@@ -134,7 +138,7 @@ def _shown(conflict: FieldConflict) -> str:
     return text
 
 
-def _stated(given: Any, kept: list[Obj]) -> list[Obj]:
+def _stated(given: Any, kept: list[Obj], who: Manager, endpoint: Endpoint) -> list[Obj]:
     """The managedFields that a write starts from: the client's if it sends any, else the live object's.
 
     `[]` and `[{}]` empty them. Source: fieldmanager.go, decodeLiveOrNew.
@@ -143,7 +147,17 @@ def _stated(given: Any, kept: list[Obj]) -> list[Obj]:
         return kept
     if is_reset(given):
         return []
-    return write_managed(read_managed(given)) if are_entries(given) else kept
+    if not are_entries(given):
+        return kept
+    return write_managed([o for o in read_managed(given) if _has_version(o.manager.api_version, who, endpoint)])
+
+
+def _has_version(api_version: str, who: Manager, endpoint: Endpoint) -> bool:
+    """Whether a built-in kind can have had this apiVersion. Upstream drops the managers of others."""
+    group, _, version = api_version.rpartition('/')
+    if not endpoint.zero or api_version in endpoint.versions:
+        return True
+    return group in {who.api_version.rpartition('/')[0], 'extensions'} and bool(_VERSION.fullmatch(version))
 
 
 def _own(owned: list[Owned], who: Manager) -> Owned:
@@ -201,11 +215,11 @@ def record_update(
     """
     entries = (live.get('metadata', {}).get('managedFields') or []) if live else []
     if not who.subresource:
-        entries = _stated((new.get('metadata') or {}).get('managedFields'), entries)
+        entries = _stated((new.get('metadata') or {}).get('managedFields'), entries, who, endpoint)
     if live is not None and not entries:
         return []
     old = endpoint.zero if live is None else live
-    reset = _reset_field(who.subresource, has_status=has_status)
+    reset = _reset_field(who.subresource, has_status=has_status) if endpoint.resets else ''
     changed, removed = own = _changes(old, new, schema, reset, endpoint)
     if changed and _UNKEYED in orjson.dumps(changed):
         return []
@@ -264,7 +278,7 @@ def apply(
     The result's managedFields are up to date; they equal the live ones (time and all) when nothing changed.
     """
     has_status = has_status and 'status' in schema.fields
-    reset = _reset_field(who.subresource, has_status=has_status)
+    reset = _reset_field(who.subresource, has_status=has_status) if endpoint.resets else ''
     current = endpoint.zero if live is None else live
     entries = (current.get('metadata') or {}).get('managedFields')
     if live is not None and not entries:

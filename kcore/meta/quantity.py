@@ -131,6 +131,24 @@ def canonical(q: Quantity) -> str:
     return _canonical(str(q))
 
 
+@lru_cache(maxsize=CACHED_QUANTITIES)
+def served(text: str) -> str:
+    """As Go writes a quantity that it has read: canonical, unless its quick test accepts the text, like `+1`.
+
+    Raises QuantityError.
+    """
+    made, found = _canonical(text), _SYNTAX.fullmatch(text)
+    assert found is not None
+    whole, _, fraction = found[2].partition('.')
+    digits, suffix = (whole.lstrip('0') or '0') + fraction, found[3]
+    if suffix in _BINARY:
+        kept = not fraction and len(digits) + _BINARY[suffix] * 3 // 10 < 15 and int(digits) % 8 != 0
+    else:
+        scale = (_DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])) - len(fraction)
+        kept = len(digits) <= 18 and scale >= -9 and scale % 3 == 0 and digits[0] != '0' and digits[-3:] != '000'
+    return text if kept else made
+
+
 def add(a: Quantity, b: Quantity) -> str:
     """Sum in the format of `a`, or of `b` when `a` is zero."""
     left, form = _parse(str(a))

@@ -20,27 +20,10 @@ class Known:
 
 
 KNOWN = (
-    Known('A quantity always reads', there=r'^capacity: "(\+|0[1-9]|1\.|1E3|1e\+)'),
     Known('A number beyond float64', here='number is infinity'),
     Known('An empty `overhead`', there='^403 .*Pod Overhead set without', here='^201'),
     Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: runtime.RawExtension[^|]*$', here='^200'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
-    Known(
-        'In an update, an empty list or map',
-        there=r'^422 (parameters|data|binaryData): Forbidden[^|]*$',
-        sent=r'(parameters|ata)":\{\}',
-    ),
-    Known(
-        'In an update, an empty list or map',
-        there=r'^(rows\[0\]\.object\.)?metadata\.generation: 2$',
-        here=': 1$',
-        sent=r'(?s)/(networkpolicies|\w+webhookconfigurations)/.*":(\[\]|\{\})',
-    ),
-    Known(
-        'In an update, an empty list or map',
-        there=r'Update .*: (rules|ports|endpoints)$',
-        sent=r'(rules|ports|endpoints)":\[\]',
-    ),
     Known(
         'An empty list or map at the root of a schema',
         there='^422 spec.validation.openAPIV3Schema: Invalid value: apiextensions.JSONSchemaProps',

@@ -22,6 +22,7 @@ COLUMNS = (Col('Webhooks', count_of('webhooks'), 'integer', description='Number 
 
 class WebhooksStrategy(BuiltinStrategy):
     unconditional_update = False
+    tells_empty = ('webhooks',)
 
     def __init__(self, *, mutating: bool = False) -> None:
         self._mutating = mutating

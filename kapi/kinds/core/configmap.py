@@ -5,14 +5,26 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
+from kapi.registry.broken import forbidden
 from kapi.registry.kind import Col, Kind
+from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
+from kcore.meta.objects import Obj
 
 MAX_BYTES = 1024 * 1024
 _FROZEN = 'field is immutable when `immutable` is set'
 
 
-class ConfigMapStrategy(PlainStrategy):
+class FreezableStrategy(PlainStrategy):
+    """A kind with the field `immutable`."""
+
+    def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> list[Invalid]:
+        return [forbidden(key, _FROZEN) for key in fields if old.get('immutable') and not old.get(key)]
+
+
+class ConfigMapStrategy(FreezableStrategy):
+    tells_empty = ('data', 'binaryData')
+
     def check(self, obj: Field) -> None:
         data, binary = obj['data'], obj['binaryData']
         check_data_keys(data)

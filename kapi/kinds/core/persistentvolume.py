@@ -126,7 +126,11 @@ def check_volume_spec(spec: Field, name: str) -> None:
     check_storage_modes(spec)
     if 'local' in spec and 'nodeAffinity' not in spec:
         spec['nodeAffinity'].required('Local volume requires node affinity')
-    if (source := only_source(spec, PERSISTENT_SOURCES)) is not None:
+    order: tuple[str, ...] = PERSISTENT_SOURCES
+    if 'flexVolume' in spec and spec.present(*order[: order.index('flexVolume')]):  # upstream allows it beside these
+        check_storage_source(spec['flexVolume'], name, persistent=True)
+        order = tuple(key for key in order if key != 'flexVolume')
+    if (source := only_source(spec, order)) is not None:
         check_storage_source(source, name, persistent=True)
 
 

@@ -9,8 +9,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from kapi.kinds.base import PlainStrategy
-from kapi.kinds.core.configmap import MAX_BYTES, check_data_keys, check_frozen, decoded_size
+from kapi.kinds.core.configmap import MAX_BYTES, FreezableStrategy, check_data_keys, check_frozen, decoded_size
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of, text
 from kapi.registry.kind import Col, Kind
@@ -24,7 +23,9 @@ _ONE_KEY = {'kubernetes.io/dockercfg': '.dockercfg', 'kubernetes.io/dockerconfig
 TLS = 'kubernetes.io/tls'
 
 
-class SecretStrategy(PlainStrategy):
+class SecretStrategy(FreezableStrategy):
+    tells_empty = ('data',)
+
     def default(self, obj: Obj) -> None:
         """`stringData` is write-only: it is folded into `data`, and wins."""
         if not obj.get('type'):

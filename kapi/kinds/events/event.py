@@ -80,5 +80,5 @@ KIND = Kind(
     selectable={f'regarding.{field}': f'involvedObject.{field}' for field in INVOLVED}
     | {'reason': 'reason', 'reportingController': source_text, 'type': 'type'},
     storage=gvk.EVENTS,
-    alias=Alias(event.KIND, _to_served, _to_stored),
+    alias=Alias(event.KIND, _to_served, _to_stored, replaces_rules=True),
 )

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
+from kapi.kinds.printing import AGE
 from kapi.registry.addresses import IP_ADDRESSES
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
@@ -48,5 +50,5 @@ KIND = Kind(
     resource=IP_ADDRESSES,
     strategy=IpAddressStrategy(),
     short=('ip',),
-    columns=(Col('ParentRef', _parent, description='The object that has the address.'),),
+    columns=(Col('ParentRef', _parent, description='The object that has the address.'), replace(AGE, name='')),
 )

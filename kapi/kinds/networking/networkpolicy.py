@@ -17,6 +17,8 @@ SELECTORS_MAX = 1_000
 
 
 class NetworkPolicyStrategy(BuiltinStrategy):
+    tells_empty = ('spec',)
+
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, podSelector={})

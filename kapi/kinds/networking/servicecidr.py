@@ -23,6 +23,7 @@ def _canonical(text: str) -> Complaints:
 
 class ServiceCidrStrategy(PlainStrategy):
     status_on_create = True
+    separates_status = False
     status_keeps = ('*',)
 
     def check_create(self, obj: Field) -> None:

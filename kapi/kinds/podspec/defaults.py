@@ -15,7 +15,7 @@ from kapi.kinds.core.storage_sources import default_storage_source
 from kapi.kinds.resources import normalize_resources
 from kcore.contracts.programs import is_machine_program
 from kcore.meta.objects import Obj, annotations_of
-from kcore.meta.quantity import QuantityError, canonical
+from kcore.meta.quantity import QuantityError, served
 
 GRACE_PERIOD_S = 30
 SCHEDULER = 'default-scheduler'
@@ -178,7 +178,7 @@ def default_volume(volume: Obj) -> None:
 
 def _size_limit(source: Obj) -> None:
     try:
-        source['sizeLimit'] = canonical(source['sizeLimit'])
+        source['sizeLimit'] = served(str(source['sizeLimit']))
     except QuantityError:
         return
 

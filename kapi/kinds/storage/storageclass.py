@@ -9,7 +9,9 @@ from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, flag, text
+from kapi.registry.broken import forbidden
 from kapi.registry.kind import Col, Kind
+from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, name_of
@@ -18,6 +20,7 @@ IS_DEFAULT = 'storageclass.kubernetes.io/is-default-class'
 
 
 class StorageClassStrategy(PlainStrategy):
+    tells_empty = ('parameters',)
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:
@@ -43,6 +46,9 @@ class StorageClassStrategy(PlainStrategy):
         for key in ('parameters', 'provisioner', 'reclaimPolicy'):
             if obj.get(key) != obj[key].old:
                 obj[key].forbidden(f'updates to {key} are forbidden.')
+
+    def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> list[Invalid]:
+        return [forbidden(key, f'updates to {key} are forbidden.') for key in fields if not old.get(key)]
 
     def warn(self, obj: Field) -> None:
         for key in (one['key'] for term in obj['allowedTopologies'] for one in term['matchLabelExpressions']):

@@ -12,7 +12,7 @@ from kapi.registry.write import Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.respond import entry_reply
-from kapi.storage.codec import clone
+from kapi.storage.codec import clone, encode
 from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 
@@ -52,6 +52,7 @@ async def _displace(ctx: Context, kind: Kind, obj: Obj, write: Write, exists: Al
 
     write.recorded = True  # by the attempt to create
     try:
-        return await registry.update(kind, namespace, name, transform, write)
+        entry = await registry.update(kind, namespace, name, transform, write)
     except InvalidObject:  # it differs in a field that cannot change
         raise exists from None
+    return Entry(entry.key, encode(obj), 0) if write.options.dry_run else entry

@@ -6,8 +6,9 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import orjson
 
+from kapi.authn.bearer import Identified
 from kapi.authn.tokens import BadToken
-from kapi.authn.user import User
+from kapi.authn.user import ANONYMOUS, User
 from kapi.authz.rbac import Rule
 from kapi.authz.union import Attributes
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
@@ -101,6 +102,8 @@ async def token(ctx: Context, review: Obj) -> Reply:
         error = 'invalid bearer token'
     except BadToken as e:
         found, error = None, f'[invalid bearer token, {e}]'
+    if spec['token'].startswith(' ') and ctx.server.config.anonymous_auth:  # upstream finds no token in its header
+        found = Identified(ANONYMOUS, tuple(spec.get('audiences') or bearer.audiences))
     review['status'] = {'user': {}, **review.get('status', {}), 'error': error}
     if found is not None:
         review['status'] = {'authenticated': True, 'user': found.user.info(), 'audiences': list(found.audiences)}

@@ -67,7 +67,8 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
         wanted = change(clone(before))
         place(kind, wanted, namespace)
         check_name(wanted, ctx.info.name)
-        check_uid(kind.resource, wanted, obj)
+        if not kind.edition or ctx.info.verb != 'patch':
+            check_uid(kind.resource, wanted, obj)
         registry.ownership.record(SCALES, wanted, before, write)
         await admit(ctx, kind, SCALES.resource, wanted, old=before, operation='UPDATE', options=write.options)
         take_managers(scale, wanted, obj)

@@ -150,3 +150,25 @@ def test_a_deprecated_version_names_its_successor() -> None:
 def test_the_table_of_definitions_shows_the_creation_time(env: Env) -> None:
     created = '2026-01-01T00:00:00Z'
     assert cells(KIND, thing({}, creationTimestamp=created), env.clock.wall()) == ['a', created]
+
+
+async def test_a_status_write_owns_the_metadata_that_it_sends_in_vain(custom, crd_tools):
+    await custom.declare(crd_tools.definition(subresources={'status': {}}))
+    await custom.create({})
+    written = await custom.api.patch(f'{custom.path}/x/status', {'metadata': {'labels': {'a': 'b'}}, 'spec': {'a': 1}})
+    metadata = written.json['metadata']
+    assert 'labels' not in metadata
+    assert [e['fieldsV1'] for e in metadata['managedFields'] if e.get('subresource')] == [
+        {'f:metadata': {'f:labels': {'.': {}, 'f:a': {}}}}
+    ]
+
+
+async def test_a_patch_of_a_scale_ignores_the_uid_and_a_dry_run_shows_the_version_sent(custom, crd_tools):
+    scale = {'specReplicasPath': '.spec.n', 'statusReplicasPath': '.status.n'}
+    await custom.declare(crd_tools.definition(subresources={'scale': scale}))
+    await custom.create({'n': 1})
+    assert (await custom.api.patch(f'{custom.path}/x/scale', {'metadata': {'uid': 'other'}})).status == 200
+    tried = await custom.api.post(
+        f'{custom.path}?dryRun=All', custom.obj(metadata={'name': 'y', 'resourceVersion': '1'})
+    )
+    assert tried.json['metadata']['resourceVersion'] == '1'

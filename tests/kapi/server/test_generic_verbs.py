@@ -147,5 +147,6 @@ async def test_a_user_who_may_update_roles_can_create_over_an_untouched_kubeling
     refused = await api.get(ROLES, headers=as_user)
     assert refused.json['message'].endswith('RBAC: clusterrole.rbac.authorization.k8s.io "missing" not found')
     assert (await api.post(ROLES, role, headers=as_user)).status == 409
+    assert 'resourceVersion' not in (await api.post(f'{ROLES}?dryRun=All', role)).json['metadata']
     assert [(await api.post(ROLES, role)).status for _ in range(2)] == [201, 409]
     assert (await api.post(ROLES, {'metadata': {'name': 'view'}})).status == 409

@@ -1,0 +1,108 @@
+"""Answers of kube-apiserver 1.33 that follow from its implementation, and that a client can still depend on."""
+
+import pytest
+
+from tests.kapi.kinds.test_upstream_rules import STORED, VALID
+
+CORE = '/api/v1/namespaces/default'
+TABLE = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
+
+
+async def stored(api, plural, **more):
+    """The path of a new valid object."""
+    resource = STORED[plural].resource
+    path = resource.path('default' if resource.namespaced else None)
+    made = await api.post(path, {'metadata': {'name': 'a'}, **VALID.get(plural, {}), **more})
+    assert made.status == 201, made.text
+    return f'{path}/{made.json["metadata"]["name"]}'
+
+
+def fields_of(answer):
+    return {cause['field'] for cause in answer.json['details']['causes']}
+
+
+async def test_an_empty_list_or_map_is_a_change_where_upstream_compares_by_reflection(api):
+    async def generation(path, patch, kind='merge-patch'):
+        return (await api.patch(f'{path}?dryRun=All', patch, kind)).json['metadata']['generation']
+
+    policy = await stored(api, 'networkpolicies', spec={})
+    assert await generation(policy, {'spec': {'egress': []}}) == 2
+    assert await generation(policy, {'spec': {'podSelector': {'matchLabels': {}}}}) == 2
+    assert await generation(policy, {'spec': {'egress': [], 'ingress': [{}]}}) == 2
+    assert await generation(policy, {'spec': {'policyTypes': [], 'podSelector': {}, 'unknown': []}}) == 1
+    hooks = await stored(api, 'validatingwebhookconfigurations')
+    assert (
+        await generation(hooks, [{'op': 'add', 'path': '/webhooks/0/matchConditions', 'value': []}], 'json-patch') == 2
+    )
+    for path, field in (
+        (await stored(api, 'storageclasses'), 'parameters'),
+        (await stored(api, 'configmaps', immutable=True), 'binaryData'),
+        (await stored(api, 'secrets', immutable=True), 'data'),
+    ):
+        assert fields_of(await api.patch(path, {field: {}})) == {field}
+    mutable = {'metadata': {'name': 'b'}, 'data': {}}
+    await api.post(f'{CORE}/configmaps', mutable)
+    assert (await api.put(f'{CORE}/configmaps/b', mutable)).status == 200
+
+
+@pytest.mark.parametrize(
+    ('sent', 'served'),
+    [('+1', '+1'), ('1.500', '1.500'), ('1E3', '1E3'), ('01Ki', '01Ki'), ('1.', '1.'), ('1.50', '1500m'),
+     ('0.125', '125m'), ('+8Ki', '8Ki'), ('+1000', '1k'), ('+1Ei', '1Ei'), ('1.000001', '1001m')],
+)  # fmt: skip
+async def test_a_quantity_keeps_a_spelling_that_go_takes_for_canonical(api, sent, served):
+    path = await stored(api, 'resourcequotas', spec={'hard': {'cpu': sent}})
+    assert (await api.get(path)).json['spec']['hard'] == {'cpu': served}
+
+
+async def test_the_amount_that_an_earlier_release_stored_as_canonical_text_is_no_change(api):
+    def template(cpu):
+        return {'spec': {'containers': [{'name': 'c', 'image': 'i', 'resources': {'limits': {'cpu': cpu}}}]}}
+
+    spec = {
+        'selector': {'matchLabels': {'a': 'b'}},
+        'template': {'metadata': {'labels': {'a': 'b'}}, **template('1125m')},
+    }
+    path = await stored(api, 'deployments', spec=spec)
+    assert (await api.patch(path, {'spec': {'template': template('1.125')}})).json['metadata']['generation'] == 1
+
+
+async def test_only_a_real_write_checks_the_range_of_a_node_port(api):
+    service = {'metadata': {'name': 's'}, 'spec': {'type': 'NodePort', 'ports': [{'port': 80, 'nodePort': 44}]}}
+    assert (await api.post(f'{CORE}/services?dryRun=All', service)).status == 201
+    assert fields_of(await api.post(f'{CORE}/services', service)) == {'spec.ports[0].nodePort'}
+
+
+async def test_the_status_of_a_service_range_is_written_and_owned_with_the_rest(api):
+    path = await stored(api, 'servicecidrs')
+    written = (await api.patch(path, {'status': {'conditions': [{'type': 'A'}]}})).json
+    assert written['status']['conditions'][0]['type'] == 'A'
+    assert 'f:status' in written['metadata']['managedFields'][0]['fieldsV1']
+
+
+async def test_the_row_of_an_address_has_an_age_without_a_column(api):
+    path = await stored(api, 'ipaddresses', metadata={'name': '10.1.2.3'})
+    table = (await api.get(path, headers=TABLE)).json
+    assert (len(table['columnDefinitions']), len(table['rows'][0]['cells'])) == (2, 3)
+
+
+async def test_a_reviewed_token_that_begins_with_a_space_is_no_token(api, serve):
+    async def status(api):
+        return (await api.post('/apis/authentication.k8s.io/v1/tokenreviews', {'spec': {'token': ' a'}})).json['status']
+
+    assert (await status(api))['user']['username'] == 'system:anonymous'
+    async with serve(anonymous_auth=False) as closed:
+        assert 'authenticated' not in await status(await closed.user('admin', 'system:masters'))
+
+
+async def test_the_errors_of_an_event_name_only_the_fields_of_its_group(api):
+    event = {'metadata': {'name': 'e'}, 'eventTime': '2020-01-02T03:04:05.000006Z'}
+    found = fields_of(await api.post('/apis/events.k8s.io/v1/namespaces/default/events', event))
+    assert {field for field in found if field.startswith('reportingCo')} == {'reportingController'}
+
+
+@pytest.mark.parametrize(('version', 'kept'), [('apps/v1beta2', True), ('v1', False), ('apps/x', False)])
+async def test_an_update_drops_a_stated_manager_whose_version_the_kind_never_had(api, version, kept):
+    path = await stored(api, 'deployments')
+    patch = [{'op': 'replace', 'path': '/metadata/managedFields/0/apiVersion', 'value': version}]
+    assert ('managedFields' in (await api.patch(path, patch, 'json-patch')).json['metadata']) == kept
