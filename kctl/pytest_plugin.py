@@ -1,4 +1,4 @@
-"""The pytest plugin: the fixtures `cluster`, `shared_cluster` and `kubeling`, seeds, and async tests.
+"""The pytest plugin: the fixtures `cluster`, `shared_cluster` and `local_cluster`, seeds, and async tests.
 
 It runs the async tests and fixtures that use a cluster on Kubeling's event loop, and leaves all others to
 pytest-asyncio or anyio. pytest loads this module in every run, so the cluster is imported at its first use.
@@ -62,7 +62,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         return getattr(definition.func, '__module__', None) == __name__
 
     manager = getattr(session, '_fixturemanager', None)
-    for name in ('kubeling', 'cluster_options', 'cluster', 'shared_cluster'):
+    for name in ('kubeling', 'local_cluster', 'cluster_options', 'cluster', 'shared_cluster'):
         last_wins = getattr(manager, '_arg2fixturedefs', {}).get(name)
         first_wins = getattr(manager, '_arg2node2fixturedefs', {}).get(name, {}).get(session)
         for definitions, reverse in ((last_wins, True), (first_wins, False)):
@@ -74,9 +74,21 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 @pytest.fixture(scope='session')
-def kubeling() -> Iterator[Any]:
-    """A cluster of separate processes with one node, for the whole run; see `kubeling.kubeconfig`."""
-    with _testing().cluster() as made:
+def local_cluster(_kubeling_processes: Any) -> Any:
+    """A cluster of separate processes with one node, for the whole run; see `local_cluster.kubeconfig`."""
+    return _kubeling_processes
+
+
+@pytest.fixture(scope='session')
+def kubeling(_kubeling_processes: Any) -> Any:
+    """The earlier name of `local_cluster`."""
+    return _kubeling_processes
+
+
+@pytest.fixture(scope='session')
+def _kubeling_processes() -> Iterator[Any]:
+    """A project's own fixture named `local_cluster` must not change what `kubeling` is."""
+    with _testing().local_cluster() as made:
         yield made
 
 

@@ -14,7 +14,7 @@ from importlib.util import resolve_name
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGES = ('kcore', 'kstore', 'kclient', 'kapi', 'kcontrol', 'knode', 'kingress', 'kctl')
+PACKAGES = ('kcore', 'kstore', 'kclient', 'kapi', 'kcontrol', 'knode', 'kingress', 'kctl', 'kubeling')
 
 Graph = Mapping[str, set[str]]
 

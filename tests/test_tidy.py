@@ -24,7 +24,8 @@ MAY_IMPORT: Mapping[str, set[str]] = {
     'kcontrol': {'kclient', 'kcore'},
     'knode': {'kclient', 'kcore'},
     'kingress': {'kclient', 'kcore'},
-    'kctl': set(PACKAGES),
+    'kctl': set(PACKAGES) - {'kubeling'},
+    'kubeling': set(PACKAGES),
 }
 DOORS = {('kapi.storage.kstore', 'kstore'), ('kingress.dial', 'knode'), ('kingress.endpoints', 'knode')}
 """The exceptions to the layers: the API server's one import of the store, and the ingress's of the node agent."""

@@ -1,7 +1,7 @@
 """A controller outside the tree: ConfigMaps labelled `example.com/replicate: "true"` appear in every namespace.
 
-Run it with `python replicated_config.py --kubeconfig FILE`. It uses `kclient` alone: an informer, a work queue and a
-client. Copies carry `example.com/copy-of` and are removed with their original.
+Run it with `python replicated_config.py --kubeconfig FILE`. It uses an informer, a work queue and a client of
+`kubeling.client`. Copies carry `example.com/copy-of` and are removed with their original.
 """
 
 from __future__ import annotations
@@ -10,14 +10,26 @@ import argparse
 import asyncio
 from pathlib import Path
 
-from kclient.api import Client
-from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
-from kclient.informer import Informer
-from kclient.kubeconfig import load
-from kclient.queue import WorkQueue
-from kcore.env import Env
-from kcore.meta.gvk import CONFIGMAPS, NAMESPACES
-from kcore.meta.objects import annotations_of, deleting, key_of, labels_of, name_of, namespace_of
+from kubeling.client import (
+    CONFIGMAPS,
+    NAMESPACES,
+    AlreadyExists,
+    ApiError,
+    Client,
+    Conflict,
+    Env,
+    Informer,
+    NotFound,
+    Obj,
+    WorkQueue,
+    annotations_of,
+    deleting,
+    key_of,
+    labels_of,
+    load_kubeconfig,
+    name_of,
+    namespace_of,
+)
 
 REPLICATE, COPY_OF = 'example.com/replicate', 'example.com/copy-of'
 
@@ -29,7 +41,7 @@ class Replicator:
         self.maps.on_change(self._map_changed)
         self.namespaces.on_change(lambda _old, _new: self._look_at_all())
 
-    def _map_changed(self, old: dict | None, new: dict | None) -> None:
+    def _map_changed(self, old: Obj | None, new: Obj | None) -> None:
         for obj in (old, new):
             if obj is None:
                 continue
@@ -77,7 +89,7 @@ class Replicator:
             except (NotFound, Conflict):
                 continue
 
-    async def _keep(self, origin: dict, key: str, namespace: str, copy: dict | None) -> None:
+    async def _keep(self, origin: Obj, key: str, namespace: str, copy: Obj | None) -> None:
         data = origin.get('data') or {}
         if copy is None:
             meta = {'name': name_of(origin), 'namespace': namespace, 'annotations': {COPY_OF: key}}
@@ -95,7 +107,7 @@ async def main() -> None:
     parser.add_argument('--kubeconfig', type=Path, required=True)
     args = parser.parse_args()
     env = Env.real()
-    async with Client(load(args.kubeconfig, env), env, user_agent='replicated-config') as client:
+    async with Client(load_kubeconfig(args.kubeconfig, env), env, user_agent='replicated-config') as client:
         await Replicator(client, env).run()
 
 

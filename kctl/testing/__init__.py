@@ -8,10 +8,13 @@ with imports.quickly():
     from kctl.testing.core import Cluster
     from kctl.testing.errors import ClusterFailed, UsageError
     from kctl.testing.journal import Write
-    from kctl.testing.local import CommandFailed, LocalCluster, cluster
+    from kctl.testing.local import CommandFailed, LocalCluster, local_cluster
     from kctl.testing.parts import Snapshot
     from kctl.testing.runner import run
     from knode.runtime.scripts import Container
+
+cluster = local_cluster
+"""Its name in release 0.2.0."""
 
 __all__ = [
     'Call',
@@ -25,5 +28,6 @@ __all__ = [
     'UsageError',
     'Write',
     'cluster',
+    'local_cluster',
     'run',
 ]

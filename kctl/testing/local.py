@@ -1,7 +1,7 @@
 """A cluster of separate processes, as `kctl cluster up` starts it.
 
-With pytest: ask for the fixture `kubeling`. Elsewhere: `with cluster() as c: …`. The cluster has ports of its own, lies
-in a temporary directory and ends with the process that started it, however that ends.
+With pytest: ask for the fixture `local_cluster`. Elsewhere: `with local_cluster() as c: …`. The cluster has its own
+ports, lies in a temporary directory and ends with the process that started it, however that ends.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class LocalCluster:
 
 
 @contextlib.contextmanager
-def cluster(*, nodes: int = 1, stores: int = 1, flags: Sequence[str] = ()) -> Iterator[LocalCluster]:
+def local_cluster(*, nodes: int = 1, stores: int = 1, flags: Sequence[str] = ()) -> Iterator[LocalCluster]:
     """Start a cluster, and delete it at the end of the block.
 
     flags:  further ones of `kctl cluster up`.

@@ -21,7 +21,7 @@ from tests.support.kubectl import KUBECTL, KUBECTLS
 from tests.support.ports import port_base
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-PACKAGED = ('kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore')
+PACKAGED = ('kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore', 'kubeling')
 COMMAND_TIMEOUT_S = 90
 CLIENT_PORTS = 32768
 """The kernel's ephemeral ports begin here. A UDP socket on such a port is a client that waits for answers."""

@@ -5,32 +5,16 @@ Each line is `module:name`, followed by the parameters if the name is a function
 
 from __future__ import annotations
 
-import ast
 import enum
 import importlib
 import inspect
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-PUBLIC = (
-    'kclient', 'kcore', 'kcontrol.controller', 'kcontrol.kinds',
-    'kstore.client', 'kstore.errors', 'kstore.model', 'kstore.recipes', 'kctl.testing',
-)  # fmt: skip
-SHOWN = (
-    'kapi.registry.broken:forbidden', 'kapi.registry.kind:Kind', 'kapi.registry.strategy:Invalid',
-    'kapi.registry.write:Part', 'kapi.server.context:Context', 'kapi.server.context:Reply',
-    'kcontrol.controllers.replicaset.plan:plan_replicas', 'knode.errors:VolumeError', 'knode.volumes.payload',
-    'knode.volumes.types.volume:Volume', 'kstore.member.leader:Leader', 'knode.images.hello:main',
-    'kctl.pytest_plugin',
-)  # fmt: skip
-"""Internal names that the manual imports or puts into manifests. Only their paths are recorded."""
-HANDED_OUT = (
-    'kctl.testing.clock:Clock', 'kctl.testing.faults:ApiFaults', 'kctl.testing.machine:Machine',
-    'kctl.testing.nodes:Node', 'kctl.testing.stores:Store',
-)  # fmt: skip
-"""Classes that tests reach through the attributes of a `Cluster`."""
+PUBLIC = ('kubeling.client', 'kubeling.controller', 'kubeling.store', 'kubeling.testing')
+"""The records of 0.1.0 and 0.2.0 list the modules that were public before this package existed."""
 
 
 def parameters(value: Any) -> list[str] | None:
@@ -50,27 +34,9 @@ def parameters(value: Any) -> list[str] | None:
     return ['async', *words] if inspect.iscoroutinefunction(value) else words
 
 
-def _modules() -> Iterator[str]:
-    for name in PUBLIC:
-        paths = [] if '.' in name else sorted(Path(name).rglob('*.py'))
-        yield from ['.'.join(p.with_suffix('').parts).removesuffix('.__init__') for p in paths] or [name]
-
-
-def _defined(module: Any) -> Iterator[str]:
-    yield from getattr(module, '__all__', ())
-    for node in ast.parse(inspect.getsource(module)).body:
-        match node:
-            case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.ClassDef(name):
-                yield name
-            case ast.Assign() | ast.AnnAssign():
-                yield from (n.id for n in ast.walk(node) if isinstance(n, ast.Name) and isinstance(n.ctx, ast.Store))
-
-
 def _names(module: Any) -> Iterator[tuple[str, Any]]:
-    for name in sorted(set(_defined(module)) & set(vars(module))):
+    for name in sorted(module.__all__):
         value = getattr(module, name)
-        if name.startswith('_') or name == 'log' or isinstance(value, TypeVar):
-            continue
         yield name, value
         if inspect.isclass(value):
             ours = [base for base in value.__mro__ if Path(base.__module__.partition('.')[0]).is_dir()]
@@ -80,12 +46,10 @@ def _names(module: Any) -> Iterator[tuple[str, Any]]:
 
 def main() -> None:
     sys.path.insert(0, '')
-    for module, _, only in (path.partition(':') for path in (*_modules(), *HANDED_OUT)):
+    for module in PUBLIC:
         for name, value in _names(importlib.import_module(module)):
-            if only in {'', name.partition('.')[0]}:
-                words = parameters(value)
-                print(f'{module}:{name}' + ('' if words is None else f'({" ".join(words)})'))
-    print(*SHOWN, sep='\n')
+            words = parameters(value)
+            print(f'{module}:{name}' + ('' if words is None else f'({" ".join(words)})'))
 
 
 if __name__ == '__main__':

@@ -1,0 +1,21 @@
+"""A whole Kubernetes inside a test, with time and faults under control. See docs/testing-your-operator.md."""
+
+from kctl.testing import (
+    Call,
+    Calls,
+    Cluster,
+    ClusterFailed,
+    CommandFailed,
+    Container,
+    LocalCluster,
+    Snapshot,
+    UsageError,
+    Write,
+    local_cluster,
+    run,
+)
+
+__all__ = [
+    'Call', 'Calls', 'Cluster', 'ClusterFailed', 'CommandFailed', 'Container', 'LocalCluster', 'Snapshot', 'UsageError',
+    'Write', 'local_cluster', 'run',
+]  # fmt: skip
