@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
 import venv
 from collections.abc import Callable, Iterator
-from importlib.metadata import distribution
+from importlib.metadata import Distribution, distribution
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -17,6 +18,8 @@ from packaging.requirements import Requirement
 
 from kcore import __version__
 from tests.e2e.conftest import PACKAGED, ROOT, LocalCluster
+from tests.manual.pages import DOCS, blocks
+from tests.manual.shell import replay
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
@@ -31,10 +34,10 @@ def build(source: Path, kind: str, into: Path) -> Path:
     return next(into.iterdir())
 
 
-def needed(requirement: str, seen: set[str]) -> Iterator[str]:
+def needed(requirement: str, seen: set[str], extra: str = '') -> Iterator[str]:
     """The distributions that an installer would fetch."""
     wanted = Requirement(requirement)
-    if wanted.name in seen or (wanted.marker is not None and not wanted.marker.evaluate({'extra': ''})):
+    if wanted.name in seen or (wanted.marker is not None and not wanted.marker.evaluate({'extra': extra})):
         return
     seen.add(wanted.name)
     yield wanted.name
@@ -42,10 +45,10 @@ def needed(requirement: str, seen: set[str]) -> Iterator[str]:
         yield from needed(further, seen)
 
 
-def provide(site: Path, requirements: list[str]) -> None:
+def provide(site: Path, requirements: list[str], extra: str = '') -> None:
     """Install by links what the package asks for, and nothing else of this environment."""
     seen: set[str] = set()
-    for name in (n for r in requirements for n in needed(r, seen)):
+    for name in (n for r in requirements for n in needed(r, seen, extra)):
         for file in distribution(name).files or ():
             top = Path(str(file)).parts[0]
             if top not in ('..', '__pycache__') and not (site / top).exists():
@@ -53,18 +56,49 @@ def provide(site: Path, requirements: list[str]) -> None:
 
 
 @pytest.fixture(scope='module')
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp('source')
+    for name in PACKAGED:
+        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns('__pycache__'))
+    for name in ('pyproject.toml', 'README.md', 'LICENSE', '.gitignore'):
+        shutil.copy(ROOT / name, folder)
+    return folder
+
+
+@pytest.fixture(scope='module')
+def wheel(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The wheel, built from the source distribution, which shows that this is complete."""
     folder = tmp_path_factory.mktemp('package')
-    for name in PACKAGED:
-        shutil.copytree(ROOT / name, folder / 'source' / name, ignore=shutil.ignore_patterns('__pycache__'))
-    for name in ('pyproject.toml', 'README.md', 'LICENSE'):
-        shutil.copy(ROOT / name, folder / 'source')
     (folder / 'unpacked').mkdir()
-    subprocess.run(
-        ['tar', '-xf', build(folder / 'source', 'sdist', folder / 'sdist'), '-C', folder / 'unpacked'], check=True
-    )
+    subprocess.run(['tar', '-xf', build(source, 'sdist', folder / 'sdist'), '-C', folder / 'unpacked'], check=True)
     return build(next((folder / 'unpacked').iterdir()), 'wheel', folder / 'wheel')
+
+
+@pytest.fixture
+def git_url(source: Path, tmp_path: Path) -> str:
+    git = [
+        'git',
+        f'--git-dir={tmp_path / "git"}',
+        '--work-tree=.',
+        '-c',
+        'user.name=a',
+        '-c',
+        'user.email=a@example.com',
+    ]
+    for args in (['init'], ['add', '.'], ['commit', '--message=All files']):
+        subprocess.run([*git, *args], cwd=source, env={'PATH': os.environ['PATH']}, capture_output=True, check=True)
+    return f'git+{(tmp_path / "git").as_uri()}'
+
+
+def install(origin: object, environment: Path) -> None:
+    """As `pip install 'kubeling[test]'` into a new environment, but without an index."""
+    venv.create(environment, with_pip=False, symlinks=True)
+    site = next(environment.glob('lib/python*/site-packages'))
+    provide(site, ['setuptools'])
+    pip = [sys.executable, '-m', 'pip', '--python', str(environment / 'bin' / 'python'), '--disable-pip-version-check']
+    offline = ['--no-index', '--no-deps', '--no-build-isolation']
+    subprocess.run([*pip, 'install', '--quiet', *offline, str(origin)], check=True)
+    provide(site, Distribution.at(next(site.glob('kubeling-*.dist-info'))).requires or [], extra='test')
 
 
 def test_the_package_has_the_licence_the_example_and_its_version(wheel: Path) -> None:
@@ -76,28 +110,27 @@ def test_the_package_has_the_licence_the_example_and_its_version(wheel: Path) ->
     assert not [name for name in names if name.startswith(('tests', 'scripts', 'bench'))]
 
 
-def test_an_installed_package_starts_a_cluster_with_the_example(
-    wheel: Path, new_cluster: Callable[[], LocalCluster], tmp_path: Path
+@pytest.mark.needs('curl', 'git')
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize('origin', ['wheel', 'git_url'])
+def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster(
+    origin: str, request: pytest.FixtureRequest, new_cluster: Callable[[], LocalCluster], tmp_path: Path
 ) -> None:
-    venv.create(tmp_path / 'env', with_pip=False, symlinks=True)
-    python = tmp_path / 'env' / 'bin' / 'python'
-    pip = [sys.executable, '-m', 'pip', '--python', str(python), '--disable-pip-version-check']
-    subprocess.run([*pip, 'install', '--quiet', '--no-deps', '--no-index', str(wheel)], check=True)
-    site = next((tmp_path / 'env').glob('lib/python*/site-packages'))
-    metadata = next(site.glob('kubeling-*.dist-info')) / 'METADATA'
-    wanted = [line.partition(': ')[2] for line in metadata.read_text().splitlines() if line.startswith('Requires-Dist')]
-    provide(site, wanted)
+    install(request.getfixturevalue(origin), tmp_path / 'env')
+    cluster, work = new_cluster(), tmp_path / 'work'
+    cluster.data = work / '.kubeling'
+    cluster.data.mkdir(parents=True)
+    (cluster.data / 'kubeling.yaml').write_text(f'port-base: {cluster.port_base}')
+    cluster.settings = {'PATH': f'{tmp_path / "env" / "bin"}:{os.defpath}', 'KUBECONFIG': ''}
 
-    cluster = new_cluster()
-    where = ('--data-dir', str(cluster.data))
-    flags = ('--port-base', str(cluster.port_base), '--stores', '1', '--nodes', '1', '--example', 'hello')
-    kctl = str(python.with_name('kctl'))
-    up = subprocess.run(
-        [kctl, 'cluster', 'up', *where, *flags], cwd=tmp_path, env={**cluster.environment, 'PATH': os.defpath},
-        capture_output=True, text=True, check=False, timeout=120,
-    )  # fmt: skip
-    assert up.returncode == 0, up.stderr
-    assert '✓ example hello Available' in up.stderr
-    assert f'{kctl.removeprefix(f"{tmp_path}/")} cluster down' in up.stderr
-    subprocess.run([kctl, 'cluster', 'delete', '--yes', *where], check=True, timeout=60, cwd=tmp_path)
-    assert not cluster.data.exists()
+    def typed(command: str) -> str:
+        return cluster.run('sh', '-c', f'cd {shlex.quote(str(work))}\n{command}').stdout
+
+    [test] = blocks((ROOT / 'README.md').read_text(), 'python')
+    (work / 'test_web.py').write_text(test)
+    assert ' 1 passed' in typed('python -m pytest')
+    _, start, *rest = (DOCS / 'first-cluster.md').read_text().split('\n## ')
+    replay(start, typed)
+    if origin == 'wheel':  # once is enough for the rest of the page
+        replay(''.join(rest), typed)
+        assert os.listdir(cluster.data) == ['kubeling.yaml']
