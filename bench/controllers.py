@@ -21,7 +21,7 @@ from kcore.env import Env
 from kcore.meta.gvk import REPLICASETS
 from kcore.meta.objects import Obj
 from kcore.tasks import start
-from scripts.localcluster import cluster
+from scripts.lab.localcluster import cluster
 
 PODS_EACH = 10
 SETS = 1_000

@@ -16,7 +16,7 @@ from playwright.sync_api import Browser, BrowserContext, Page
 
 from bench.api import PODS, Server, connected, pod, request, serving
 from bench.common import Figures, Settings, emit, now
-from scripts.browser import chromium
+from scripts.lab.browser import chromium
 
 CHANGES_PER_S = 50
 SIGN_IN_AND_TIME_THE_ROWS = """

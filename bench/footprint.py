@@ -18,7 +18,7 @@ from bench.common import Figures, Settings, cpu_s, emit, now
 from kcore.env import Env
 from kctl.local import clusters
 from kctl.local.layout import Layout
-from scripts.localcluster import OFFLINE
+from scripts.lab.localcluster import OFFLINE
 
 SHAPES = {'3 stores, 2 nodes': ('--stores=3', '--nodes=2'), '1 store, 1 node': ('--stores=1', '--nodes=1')}
 SETTLE_S = 5.0

@@ -24,8 +24,8 @@ from bench.images.traffic import WRK, nginx, nginx_config
 from bench.pods import BenchError
 from kcore.meta.objects import Obj
 from kctl.api.http import Http
-from scripts.lab import Lab, Machine, unavailable
-from scripts.labcluster import LabCluster, until
+from scripts.lab.cluster import LabCluster, until
+from scripts.lab.machines import Lab, Machine, unavailable
 
 DEFAULT = '/api/v1/namespaces/default'
 PORT, DIRECT_PORT = 8080, 8081

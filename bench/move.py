@@ -12,7 +12,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from scripts import localcluster
+from scripts.lab import localcluster
 
 OBJECTS, OBJECT_KB = 5_000, 2
 

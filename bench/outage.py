@@ -12,9 +12,9 @@ from pathlib import Path
 
 from bench.common import Figures, Settings, emit
 from bench.pods import BenchError
-from scripts.chaos_machines import FAULTS, Writer, failed, meanwhile
-from scripts.lab import Lab, unavailable
-from scripts.labcluster import LabCluster
+from scripts.chaos_runs.machines import FAULTS, Writer, failed, meanwhile
+from scripts.lab.cluster import LabCluster
+from scripts.lab.machines import Lab, unavailable
 
 
 def run(settings: Settings) -> None:

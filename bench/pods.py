@@ -28,7 +28,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.node.linux import host
-from scripts.localcluster import cluster
+from scripts.lab.localcluster import cluster
 
 
 class BenchError(Exception):

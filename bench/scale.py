@@ -23,7 +23,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, Resource
 from kcore.meta.objects import condition_is, status_of
-from scripts import localcluster
+from scripts.lab import localcluster
 
 SIZES = (100, 1_000, 5_000)
 PODS_PER_NODE, REPLICAS = 2, 100

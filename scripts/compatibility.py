@@ -19,12 +19,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import compatibility_kopf as kopf
-from compatibility_checks import CLIENTS, KNOWN_MISSING, SETUP, VERBS
-from compatibility_programs import FOLDER, PROGRAMS, Program
-from compatibility_streams import STREAM_CLIENTS, STREAM_VERBS
-from localcluster import cluster
-
+from scripts.compatibility_run import kopf
+from scripts.compatibility_run.checks import CLIENTS, KNOWN_MISSING, SETUP, VERBS
+from scripts.compatibility_run.programs import FOLDER, PROGRAMS, Program
+from scripts.compatibility_run.streams import STREAM_CLIENTS, STREAM_VERBS
+from scripts.lab.localcluster import cluster
 from tests.support.ports import free_port
 
 VERSIONS = ('1.27', '1.28', '1.29', '1.30', '1.31', '1.32', '1.33')
@@ -174,7 +173,7 @@ def report(found: Found, versions: Sequence[str]) -> str:
               'Run from its source distribution with `kopf run`, judged by what their handlers did: log lines, status,',
               'events, children, refusals.', '', '| example | |', '|---|---|']  # fmt: skip
     lines += [f'| {o.check} | {mark(o)} |' for o in examples]
-    lines += ['', '## Other programs', '', 'Unmodified; the checks are in `scripts/programs/`.', '']
+    lines += ['', '## Other programs', '', 'Unmodified; the checks are in `scripts/compatibility_run/`.', '']
     lines += ['| program | check | |', '|---|---|---|', *(f'| {o.subject} | {o.check} | {mark(o)} |' for o in programs)]
     failed = [o for o in (*verbs, *clients, *examples, *programs) if o.passed is False]
     if failed:

@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from scripts.localcluster import ROOT
+from scripts.lab.localcluster import ROOT
 from tests.support.servers import serving
 
 NEEDY = """

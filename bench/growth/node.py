@@ -12,7 +12,7 @@ from typing import Any
 from bench.common import Figures, cpu_s
 from bench.growth import Case
 from kctl.testing import LocalCluster
-from scripts.localcluster import cluster
+from scripts.lab.localcluster import cluster
 
 SIMULATED = '{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: simulated}, handler: simulated}'
 MB = 1_000_000

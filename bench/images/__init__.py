@@ -17,7 +17,7 @@ from bench.common import Settings
 from bench.images import peers, pods, pull, start, traffic
 from bench.images.lab import Lab
 from knode.node.linux import userns
-from scripts.localcluster import cluster
+from scripts.lab.localcluster import cluster
 from tests.registry.server import RegistryServer
 
 FLAGS = ('--stores=1', '--nodes=1', '--image-sources=registry')

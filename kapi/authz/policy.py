@@ -7,7 +7,7 @@ A table's key is `name` for a ClusterRole and `namespace/name` for a Role. The f
     subjects     `Kind/name` of the subjects of the role's binding; service accounts are in kube-system
     binding      the name of that binding, if it is not the role's
 
-Source: the objects that kube-apiserver 1.33.4 creates (`scripts/upstream_defaults.py`).
+Source: the objects that kube-apiserver 1.33.4 creates (`scripts/generators/upstream_defaults.py`).
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from typing import Any
 import psutil
 import pytest
 
-from scripts.localcluster import OFFLINE
+from scripts.lab.localcluster import OFFLINE
 from tests.support.kubectl import KUBECTL, KUBECTLS
 from tests.support.ports import port_base
 

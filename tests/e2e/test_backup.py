@@ -10,8 +10,8 @@ from functools import partial
 
 import pytest
 
-from scripts.lab import Lab
-from scripts.labcluster import LabCluster
+from scripts.lab.cluster import LabCluster
+from scripts.lab.machines import Lab
 from tests.containers.conftest import ORDINARY
 from tests.registry.archives import docker_save
 from tests.registry.content import tar

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from scripts.localcluster import OFFLINE
+from scripts.lab.localcluster import OFFLINE
 from tests.e2e.conftest import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]

@@ -19,10 +19,10 @@ import pytest
 from kcore import __version__
 from kcore.meta.objects import deleting, is_pod_ready, name_of
 from kctl.errors import Refused, Unreachable
-from scripts.chaos_machines import Writer, failed, meanwhile
+from scripts.chaos_runs.machines import Writer, failed, meanwhile
 from scripts.imports import PACKAGES
-from scripts.lab import ROOT, Lab
-from scripts.labcluster import LabCluster, until
+from scripts.lab.cluster import LabCluster, until
+from scripts.lab.machines import ROOT, Lab
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900), pytest.mark.needs('lab', 'minutes')]
 

@@ -14,8 +14,8 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.api.http import Http
 from kctl.errors import Refused, Unreachable
-from scripts.chaos_machines import meanwhile
-from scripts.labcluster import until
+from scripts.chaos_runs.machines import meanwhile
+from scripts.lab.cluster import until
 from tests.e2e.conftest import command_line
 from tests.etcd import PASSWORD, running
 from tests.hush import hushed

@@ -13,8 +13,8 @@ import dns.query
 import pytest
 
 from kcore.contracts.clusterset import moved, prefix_of
-from scripts.lab import Lab
-from scripts.labcluster import LabCluster, until
+from scripts.lab.cluster import LabCluster, until
+from scripts.lab.machines import Lab
 from tests.containers import prober
 from tests.containers.test_network import settled
 from tests.federation.objects import export, policy, service, weighted

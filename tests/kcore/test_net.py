@@ -11,7 +11,7 @@ import pytest
 
 from kcore.env import Env, net
 from kcore.network import http
-from scripts.lab import Lab
+from scripts.lab.machines import Lab
 
 
 @pytest.mark.e2e

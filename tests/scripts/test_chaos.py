@@ -9,13 +9,13 @@ import sys
 
 import pytest
 
-from scripts import chaos_bits
-from scripts.chaos_member import Controls
-from scripts.localcluster import ROOT
+from scripts.chaos_runs import bits
+from scripts.chaos_runs.member import Controls
+from scripts.lab.localcluster import ROOT
 
 
 def chaos(*flags: str) -> str:
-    argv = [sys.executable, '-m', 'scripts.chaos', '--seed', '1', *flags]
+    argv = [sys.executable, '-m', 'scripts.chaos_runs', '--seed', '1', *flags]
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.endswith('clean (seed 1)\n')
@@ -58,5 +58,5 @@ def test_a_power_cut_takes_only_what_was_not_synced(tmp_path):
 def test_exactly_one_bit_of_what_is_aimed_at_is_flipped(tmp_path):
     file, sound = tmp_path / 'tables', bytes(5000) + b'value' + bytes(5000)
     file.write_bytes(sound)
-    assert chaos_bits.flip(file, random.Random(1), b'value') in range(5000, 5005)
+    assert bits.flip(file, random.Random(1), b'value') in range(5000, 5005)
     assert (int.from_bytes(file.read_bytes()) ^ int.from_bytes(sound)).bit_count() == 1

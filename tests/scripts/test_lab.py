@@ -8,7 +8,7 @@ import psutil
 import pytest
 
 from kctl.local.processes import survivors
-from scripts.lab import ROOT, Lab
+from scripts.lab.machines import ROOT, Lab
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('lab')]
 

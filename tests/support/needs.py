@@ -74,13 +74,13 @@ def _user_namespaces() -> bool:
 
 
 def _lab() -> bool:
-    from scripts.lab import unavailable
+    from scripts.lab.machines import unavailable
 
     return not unavailable()
 
 
 def _chromium() -> bool:
-    from scripts.browser import CHROMIUM
+    from scripts.lab.browser import CHROMIUM
 
     return CHROMIUM is not None
 

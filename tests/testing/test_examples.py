@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from scripts.localcluster import OFFLINE, ROOT
+from scripts.lab.localcluster import OFFLINE, ROOT
 
 AS_A_USER = ('-q', '-p', 'no:asyncio', '-p', 'no:kubeling', '-p', 'kctl.pytest_plugin')
 """Without pytest-asyncio, and with our plugin whether Kubeling is installed or not."""

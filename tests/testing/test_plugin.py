@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from scripts.localcluster import OFFLINE
+from scripts.lab.localcluster import OFFLINE
 from tests.testing.test_lifetime import processes_below
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(190)]

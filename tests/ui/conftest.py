@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, Page, expect
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
 from kctl.api.http import Http
-from scripts.browser import chromium
+from scripts.lab.browser import chromium
 from tests.e2e.conftest import ROOT, LocalCluster, port_bases
 
 __all__ = ['port_bases']

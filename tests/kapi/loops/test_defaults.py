@@ -1,4 +1,4 @@
-"""The default objects, against those that kube-apiserver 1.33.4 created (`scripts/upstream_defaults.py`)."""
+"""The default objects, against those that kube-apiserver 1.33.4 created (`scripts/generators/upstream_defaults.py`)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kapi.loops import endpoints, trust
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.meta.objects import Obj, key_of
-from scripts.upstream_defaults import TARGET, comparable
+from scripts.generators.upstream_defaults import TARGET, comparable
 
 RBAC = '/apis/rbac.authorization.k8s.io/v1'
 READER = f'{RBAC}/namespaces/kube-system/roles/extension-apiserver-authentication-reader'

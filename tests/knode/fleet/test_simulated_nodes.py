@@ -29,7 +29,7 @@ from knode.fleet.life import Life
 from knode.fleet.simulator import simulate
 from knode.network.proxy.plan import usable_addresses
 from knode.pods.statuses import _Reported
-from scripts.localcluster import workload
+from scripts.lab.localcluster import workload
 from tests.support.plane import Plane, run_virtually
 
 PROBE = {'tcpSocket': {'port': 80}, 'periodSeconds': 2}

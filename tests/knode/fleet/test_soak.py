@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, PODS
-from scripts import soak_churn
-from scripts.soak_memory import trend_mb
+from scripts.soak_run import churn as soak_churn
+from scripts.soak_run.memory import trend_mb
 from tests.knode.fleet.test_simulated_nodes import with_fleet
 
 

@@ -13,8 +13,8 @@ import pytest
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.ingress import LABELS
 from kcore.contracts.machines import NETWORK_ANNOTATION
-from scripts.lab import Lab
-from scripts.labcluster import LabCluster, until
+from scripts.lab.cluster import LabCluster, until
+from scripts.lab.machines import Lab
 from tests.containers import prober
 from tests.containers.conftest import ORDINARY
 from tests.containers.test_network import settled

@@ -12,7 +12,7 @@ from kcore.env import Env
 from knode.network.mesh.peers import Peer, Table
 from knode.network.mesh.routes import Routes
 from knode.network.netns.networks import PodNetworks
-from scripts.lab import Lab
+from scripts.lab.machines import Lab
 from tests.knode.network.netns.conftest import IDS, name, networks, pod
 
 __all__ = ['name', 'networks', 'pod']

@@ -16,8 +16,8 @@ from kcore import tasks
 from kcore.env import Env, Process
 from kstore.client import StoreClient
 from kstore.errors import Refused, StoreError
-from scripts.chaos_links import Links
-from scripts.chaos_member import Controls
+from scripts.chaos_runs.links import Links
+from scripts.chaos_runs.member import Controls
 from tests.support.ports import free_ports
 
 POLL_S = 0.05
@@ -103,7 +103,8 @@ class Cluster:
         """Does nothing to a member that runs."""
         if member.process is not None:
             return
-        argv = [sys.executable, '-m', 'scripts.chaos_member', str(member.controls.directory), json.dumps(member.routes)]
+        controls, routes = str(member.controls.directory), json.dumps(member.routes)
+        argv = [sys.executable, '-m', 'scripts.chaos_runs.member', controls, routes]
         argv += ['--id', str(member.id), '--data-dir', str(member.data), '--listen', _text(member.address)]
         argv += ['--peers', ','.join(f'{m.id}={_text(m.address)}' for m in self.members), *self._flags]
         argv += ['--join'] * (member.id != member.place)

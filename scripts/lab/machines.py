@@ -26,7 +26,7 @@ from typing import Any, Self
 
 import psutil
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 PATH = f'{Path(sys.executable).parent}:{os.environ.get("PATH", os.defpath)}:/usr/sbin:/sbin'
 UNSHARE = ('unshare', '--net', '--mount', '--uts', '--pid', '--fork', '--kill-child', '--mount-proc')
 INIT = """

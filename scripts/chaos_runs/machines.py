@@ -18,8 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kctl.errors import Refused, Unreachable
-from scripts.lab import Lab, LabError, Machine, unavailable
-from scripts.labcluster import LabCluster, until
+from scripts.lab.cluster import LabCluster, until
+from scripts.lab.machines import Lab, LabError, Machine, unavailable
 
 CONFIGMAPS = '/api/v1/namespaces/default/configmaps'
 FAULTS = ('pulled cable', 'kill -9', 'power cut')

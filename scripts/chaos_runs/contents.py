@@ -11,8 +11,8 @@ from typing import Any
 
 from kctl.api.http import Http
 from kctl.errors import Refused, Unreachable
-from scripts.lab import LabError
-from scripts.labcluster import until
+from scripts.lab.cluster import until
+from scripts.lab.machines import LabError
 from tests.registry.content import Content, Entry
 from tests.registry.recipes import shell
 

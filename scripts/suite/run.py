@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.support.needs import SUPPORTED_PYTHONS, complaint, is_fatal, is_met
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 MOST_WORKERS = 8
 """Each worker runs up to three clusters at a time, and a machine has 31 blocks of addresses for them."""
 WORKERS = min(len(os.sched_getaffinity(0)) + 1, MOST_WORKERS)

@@ -1,10 +1,10 @@
 """Break a store on purpose while clients write and watch, then count what was lost or wrong.
 
     ./scripts/chaos --seconds 120 [--seed S] [--stores 3] [--data-dir DIR]
-    ./scripts/chaos --cluster            # damages all files of a whole cluster instead: see chaos_cluster.py
-    ./scripts/chaos --machines 3         # pulls the cables of whole servers instead: see chaos_machines.py
+    ./scripts/chaos --cluster            # damages all files of a whole cluster instead: see cluster.py
+    ./scripts/chaos --machines 3         # pulls the cables of whole servers instead: see machines.py
 
-It starts real members in a temporary directory, without root, and inflicts the faults of chaos_faults.py: kill -9,
+It starts real members in a temporary directory, without root, and inflicts the faults of faults.py: kill -9,
 SIGSTOP, cut links, full disks, power cuts, flipped bits and clock jumps. Writers write values that occur only once, and
 a counter by compare-and-swap; a watcher follows everything from the beginning. At the end each member must hold every
 acknowledged write exactly once, and the watcher must have seen exactly what is there. Beside them run the clients of
@@ -28,12 +28,13 @@ from kcore import log, tasks
 from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.errors import NoSpace, StoreError
-from scripts import chaos_cluster, chaos_machines
-from scripts.chaos_deck import NoSuchFault, summary
-from scripts.chaos_faults import Torment
-from scripts.chaos_history import Witness
-from scripts.chaos_record import COUNTER, Record, State, count, follow, judge, write
-from scripts.chaos_store import HEAL_S, POLL_S, Cluster, Died
+from scripts.chaos_runs import cluster as chaos_cluster
+from scripts.chaos_runs import machines
+from scripts.chaos_runs.deck import NoSuchFault, summary
+from scripts.chaos_runs.faults import Torment
+from scripts.chaos_runs.history import Witness
+from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
+from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Died
 
 END = b'/chaos-end'
 
@@ -153,7 +154,7 @@ def main() -> int:
         directory = directory.resolve()
         try:
             if args.machines:
-                code = chaos_machines.run(directory, args.machines, args.seconds, args.seed)
+                code = machines.run(directory, args.machines, args.seconds, args.seed)
             elif args.cluster:
                 code = chaos_cluster.run(directory, args.stores, args.seconds, args.seed, args.only)
             else:

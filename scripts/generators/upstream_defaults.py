@@ -3,7 +3,7 @@
 Start etcd and kube-apiserver alone (conda-forge has both) with `--authorization-mode Node,RBAC`. Then:
 
     kubectl get -A -o json clusterroles,clusterrolebindings,roles,rolebindings,priorityclasses,\\
-    flowschemas,prioritylevelconfigurations | python scripts/upstream_defaults.py
+    flowschemas,prioritylevelconfigurations | python scripts/generators/upstream_defaults.py
 """
 
 import gzip
@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-TARGET = Path(__file__).parents[1] / 'tests/kapi/loops/upstream_defaults.json.gz'
+TARGET = Path(__file__).parents[2] / 'tests/kapi/loops/upstream_defaults.json.gz'
 METADATA = ('namespace', 'name', 'labels', 'annotations')
 
 

@@ -22,7 +22,7 @@ from kctl.local.components import everyone
 from kctl.local.layout import Layout
 from kctl.local.processes import running
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 KCTL = (sys.executable, '-m', 'kctl', 'cluster')
 OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue'}
 """For the environment of each `kctl` that starts a cluster of ours."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-FOLDER = Path(__file__).resolve().parent / 'programs'
+FOLDER = Path(__file__).resolve().parent / 'third_party'
 PIP = '"$PYTHON" -m pip install --quiet --disable-pip-version-check --no-compile --target .'
 HELM = f"""
 mkdir helm

@@ -1,6 +1,6 @@
 """A store member as `scripts/chaos` runs it: the real one, with a disk that can lose power and a clock that can jump.
 
-    python -m scripts.chaos_member CONTROLS ROUTES FLAGS...
+    python -m scripts.chaos_runs.member CONTROLS ROUTES FLAGS...
 
 CONTROLS is a directory that this process shares with the script. ROUTES maps the ports of the other members to the
 script's proxies, as JSON.

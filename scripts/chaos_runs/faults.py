@@ -15,11 +15,11 @@ from pathlib import Path
 from kstore import datadir
 from kstore.config import ADVICE
 from kstore.errors import StoreError
-from scripts import chaos_bits
-from scripts.chaos_deck import deal
-from scripts.chaos_member import POWER_FAILS
-from scripts.chaos_record import Record
-from scripts.chaos_store import HEAL_S, Cluster, Member
+from scripts.chaos_runs import bits
+from scripts.chaos_runs.deck import deal
+from scripts.chaos_runs.member import POWER_FAILS
+from scripts.chaos_runs.record import Record
+from scripts.chaos_runs.store import HEAL_S, Cluster, Member
 
 FILES = {'log': r'/wal/', 'tables': r'/data\.mdb$', 'snapshot': r'\.(chunk|meta)$'}
 YEAR_S = 365 * 86400.0
@@ -125,9 +125,9 @@ class Torment:
             await self._stop_in_a_snapshot(member)
         else:
             member.signal(signal.SIGSTOP)
-        if files := chaos_bits.by_kind(member.data.rglob('*'), FILES).get(kind):
+        if files := bits.by_kind(member.data.rglob('*'), FILES).get(kind):
             file, member.damaged = rng.choice(files), True
-            offset = chaos_bits.flip(file, rng, self._record.some_bytes(rng) if rng.random() < 0.5 else b'')
+            offset = bits.flip(file, rng, self._record.some_bytes(rng) if rng.random() < 0.5 else b'')
             self._record.say(f'  byte {offset} of {file.relative_to(member.root)}')
         else:
             self.struck[f'flipped bit ({kind})'] -= 1

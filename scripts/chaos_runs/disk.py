@@ -8,8 +8,8 @@ import struct
 import subprocess
 from pathlib import Path
 
-from scripts.lab import PATH, LabError, Machine
-from scripts.labcluster import until
+from scripts.lab.cluster import until
+from scripts.lab.machines import PATH, LabError, Machine
 
 SIZE = '4G'
 LOOP_MAJOR = 7

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.api.http import Http
-from scripts.lab import Lab, LabError, Machine, Process
+from scripts.lab.machines import Lab, LabError, Machine, Process
 
 T = TypeVar('T')
 LOG = 'kctl.log'

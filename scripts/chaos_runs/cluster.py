@@ -1,7 +1,7 @@
 """Cut the power of a whole cluster, flip bits in all its kinds of files, and start it with a wrong clock.
 
 The cluster is that of `kctl cluster up`, on one machine of a lab, with a file system of its own. After each fault it
-starts again, and chaos_contents.py checks its objects, history, stored logs, image and volume. Damage must be harmless,
+starts again, and contents.py checks its objects, history, stored logs, image and volume. Damage must be harmless,
 repaired, or reported. The exit code is 0 if so, 1 if not, and 2 if the cluster did not come up or back.
 """
 
@@ -23,12 +23,12 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.api.http import Http
 from kctl.errors import Refused, Unreachable
-from scripts import chaos_bits
-from scripts.chaos_contents import CANARY, KEEPER, REGISTRY_PORT, Contents, image
-from scripts.chaos_deck import deal, summary
-from scripts.chaos_disk import Disk
-from scripts.chaos_machines import meanwhile
-from scripts.lab import Lab, LabError, Machine, unavailable
+from scripts.chaos_runs import bits
+from scripts.chaos_runs.contents import CANARY, KEEPER, REGISTRY_PORT, Contents, image
+from scripts.chaos_runs.deck import deal, summary
+from scripts.chaos_runs.disk import Disk
+from scripts.chaos_runs.machines import meanwhile
+from scripts.lab.machines import Lab, LabError, Machine, unavailable
 from tests.registry.server import RegistryServer
 
 UNCHECKED = 'unchecked'
@@ -166,12 +166,12 @@ class Trials:
         with meanwhile(self.contents.write):
             time.sleep(rng.uniform(0.5, 1.5))
         site.reboot()
-        files = chaos_bits.by_kind(site.data.rglob('*'), FILES).get(kind)
+        files = bits.by_kind(site.data.rglob('*'), FILES).get(kind)
         if not files:
             raise LabError(f'the cluster has no file of the kind {kind}')
         file = rng.choice(files)
         sound = file.read_bytes()
-        offset = chaos_bits.flip(file, rng, CANARY if rng.random() < 0.5 else b'')
+        offset = bits.flip(file, rng, CANARY if rng.random() < 0.5 else b'')
         print(f'  byte {offset} of {file.relative_to(site.data)}', flush=True)
         if refusal := site.up():
             print(f'  the cluster does not start: {refusal.strip()}', flush=True)

@@ -30,7 +30,7 @@ from kcore.meta.objects import (
     status_of,
 )
 from knode.fleet.objects import STATE
-from scripts.localcluster import workload
+from scripts.lab.localcluster import workload
 
 NAMESPACE = 'default'
 WORKLOADS, REPLICAS_MAX, COUNTERS = 30, 10, 50

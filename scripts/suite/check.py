@@ -6,7 +6,7 @@ import subprocess
 import sys
 import time
 
-from scripts.suite import ENVIRONMENT, PYTEST, ROOT
+from scripts.suite.run import ENVIRONMENT, PYTEST, ROOT
 
 STEPS = {
     'format': (sys.executable, '-m', 'ruff', 'format', '--check', '.'),

@@ -33,9 +33,9 @@ from kcore import log, tasks
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.status import kill_component
-from scripts import localcluster
-from scripts.soak_churn import Churn, Ledger
-from scripts.soak_memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, peaks, trend_mb
+from scripts.lab import localcluster
+from scripts.soak_run.churn import Churn, Ledger
+from scripts.soak_run.memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, peaks, trend_mb
 
 VICTIMS = ('store-leader', 'manager-leader', 'store-leader', 'simulator-1', 'scheduler-leader')
 KILLS_UNTIL, JUDGED_FROM = 0.4, 0.5

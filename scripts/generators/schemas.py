@@ -1,8 +1,9 @@
 """Derive `kapi/schemas/releases/RELEASE.json.gz` from a real Kubernetes of that release.
 
-Run `python -m scripts.schemas /path/to/kube-apiserver KUBECONFIG`, where the kubeconfig names a running instance of
-that program; the result is committed. The server's OpenAPI gives the structure and the merge rules. The program's Go
-types give what OpenAPI lacks: pointers, omitted fields and protobuf numbers. Format: see `kapi/schemas/builtin.py`.
+Run `python -m scripts.generators.schemas /path/to/kube-apiserver KUBECONFIG`, where the kubeconfig names a running
+instance of that program; the result is committed. The server's OpenAPI gives the structure and the merge rules. The
+program's Go types give what OpenAPI lacks: pointers, omitted fields and protobuf numbers. Format: see
+`kapi/schemas/builtin.py`.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ from typing import Any
 
 import orjson
 
-from scripts.gotypes import Program
+from scripts.generators.gotypes import Program
 
 Json = dict[str, Any]
 Row = tuple[str, int, str, str, str]
 
-TARGET = Path(__file__).parents[1] / 'kapi/schemas/releases'
+TARGET = Path(__file__).parents[2] / 'kapi/schemas/releases'
 META = 'io.k8s.apimachinery.pkg.apis.meta.v1'
 EXTENSIONS = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1'
 SPECIAL = {

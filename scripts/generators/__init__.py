@@ -1,0 +1,1 @@
+"""Programs that derive files of the repository from a real Kubernetes."""

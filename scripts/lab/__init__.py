@@ -1,0 +1,1 @@
+"""What tests, benchmarks and chaos runs stand on: simulated machines, clusters, and a browser."""
