@@ -51,10 +51,7 @@ class Leading:
         self._uncommitted = 0
         """The bytes proposed in this term and not yet committed."""
         self._conf_index = core.log.last
-        """No membership change is proposed until the log is applied up to this index.
-
-        An entry up to here may be one.
-        """
+        """No membership change is proposed before the log is applied up to here, since it may hold one."""
         self.until_heartbeat = core.config.heartbeat_ticks
         self._heartbeat_due = False
         self.deferred = False
@@ -194,10 +191,7 @@ class Leading:
         return self._core.log.stable if i == self._core.id else self.progress[i].match
 
     def _maybe_commit(self) -> None:
-        """Commit what a quorum has stored (§3.6.2).
-
-        Only entries of our own term count; older ones are committed with them.
-        """
+        """Commit what a quorum has stored of our own term (§3.6.2). Older entries are committed with it."""
         core, log = self._core, self._core.log
         if log.committed == log.last:
             return
@@ -306,10 +300,7 @@ class Leading:
     # --- hand-over ----------------------------------------------------------------------------------------------------
 
     def transfer(self, target: int) -> None:
-        """Start a leadership transfer (§3.10).
-
-        No proposals are taken until `target` campaigns or an election timeout passes.
-        """
+        """Start a leadership transfer (§3.10), and refuse proposals until `target` campaigns or it times out."""
         if target == self._core.id:
             self.transferee = NO_ONE
             return
@@ -324,9 +315,7 @@ class Leading:
             self._core.post(Message(MessageType.TIMEOUT_NOW, peer, self._core.id, self.term))
 
     def _retire_if_removed(self) -> None:
-        """Hand over leadership if this member is no longer a voter (§4.2.2).
-
-        Until then it leads without counting itself.
+        """Hand over leadership if this member is no longer a voter (§4.2.2). Until then it does not count itself.
 
         Stepping down at once could leave no member electable: see `RaftCore.promotable`.
         """
