@@ -47,7 +47,7 @@ def fail(sentence):
 
 
 def digest(lock):
-    """Of the lock file and the interpreter that the environment has, whoever runs this."""
+    """A hash of the lock file and of the environment's own interpreter, whichever Python runs this script."""
     with open(lock, 'rb') as f:
         text = f.read()
     try:
@@ -137,7 +137,7 @@ def install(lock, stamp):
 
 
 def ensure(dev):
-    """The development lock holds everything the other one holds, in the same versions."""
+    """Install the environment if it is stale. The development lock has all of the other one, in the same versions."""
     locks = [
         (os.path.join(ROOT, n + '.lock'), os.path.join(VENV, '.' + n)) for n in ('requirements-dev', 'requirements')
     ]

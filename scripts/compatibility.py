@@ -40,12 +40,12 @@ class Outcome:
     subject: str
     """kubectl version or client library."""
     passed: bool | None
-    """None: not run."""
+    """Whether the check passed; None if it was not run."""
     said: str
 
 
 Found = tuple[list[Outcome], list[Outcome], list[Outcome], list[Outcome]]
-"""Of kubectl's verbs, of the clients' calls, of kopf's examples, of other programs."""
+"""The outcomes of kubectl's verbs, of the clients' calls, of kopf's examples, and of other programs."""
 
 
 def binary(version: str) -> str | None:
@@ -84,7 +84,7 @@ def check_environment(namespace: str, kubeconfig: str, kubectl: str, **more: str
 
 
 def run_kubectl(version: str, kubeconfig: str, only: str) -> list[Outcome]:
-    """All verbs with one kubectl."""
+    """Run the checks of all verbs with one version of kubectl."""
     program, minor = binary(version), version.partition('.')[2]
     assert program is not None
     with check_environment(f'compat-1-{minor}', kubeconfig, program, MINOR=minor, EDITOR='true') as env:
@@ -117,7 +117,7 @@ def run_client(name: str, kubeconfig: str) -> list[Outcome]:
 
 
 def run_example(name: str, script: str, kubeconfig: str, where: tuple[Path, Path]) -> Outcome:
-    """One of kopf's examples."""
+    """Run one of kopf's examples."""
     namespace = f'compat-kopf-{name.partition("-")[0]}'
     examples, libraries = where
     more = {'PORT': str(free_port()), 'EXAMPLES': str(examples), 'LIBRARIES': str(libraries)}

@@ -33,7 +33,7 @@ REPORT = ROOT / 'docs' / 'conformance.md'
 WITH_IMAGES = NAMES.with_name('with_images.tsv')
 UPSTREAM = NAMES.with_name('upstream.md')
 ROUTING = NAMES.with_name('routing.tsv')
-"""Suite, name, and why it does not pass. Our tests carry these names in `@pytest.mark.routing`."""
+"""The file of routing tests: suite, name, and why one does not pass. Our tests name them in `@pytest.mark.routing`."""
 WHY = {
     'API': 'no test of ours carries its name yet',
     'CTRL': 'needs controllers and scheduler; no test of ours carries its name yet',
@@ -46,11 +46,11 @@ WHY = {
 class Name:
     area: str
     needs: str
-    """API, CTRL, PROC or ISOL."""
+    """The class of what the test needs: API, CTRL, PROC or ISOL."""
     group: str
     title: str
     why: str = ''
-    """Why it is not expressed here, in place of its class's reason."""
+    """Why the test is not re-expressed here, if the reason is not that of its class."""
 
     @property
     def full(self) -> str:
@@ -69,11 +69,11 @@ def names() -> list[Name]:
 @dataclass(frozen=True)
 class Test:
     place: str
-    """`file::test` of ours."""
+    """Our test, as `file::test`."""
     fails: str = ''
-    """Why it is expected to fail; empty: it is not."""
+    """Why the test is expected to fail; empty if it is not."""
     root: bool = False
-    """It is skipped unless it runs as root."""
+    """Whether the test is skipped unless it runs as root."""
 
 
 class _Marks:
@@ -108,7 +108,7 @@ class _Outcomes:
 
 
 def run_with_images() -> bool:
-    """Whether all passed."""
+    """Run the tests that start pods with real images, and save their outcomes. Returns whether all passed."""
     os.environ['CONFORMANCE_RUNTIME'] = 'oci'
     outcomes = _Outcomes()
     code = pytest.main(['--full', f'--rootdir={ROOT}', str(NAMES.parent)], [outcomes])
@@ -167,7 +167,7 @@ def _routing() -> list[str]:
 
 
 def _state(name: Name, test: Test | None) -> tuple[str, str]:
-    """(state, where or why not)."""
+    """The state of an upstream test, and the test of ours that covers it or why none does."""
     if test is not None:
         return ('not yet', test.fails) if test.fails else ('pass', f'`{test.place}`{" as root" if test.root else ""}')
     return 'not yet', name.why or WHY[name.needs]

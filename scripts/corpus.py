@@ -26,7 +26,7 @@ from kctl.errors import CliError
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
 CREATED = (DEFINITION, ('v1', 'Namespace'), ('v1', 'ServiceAccount'), ('scheduling.k8s.io/v1', 'PriorityClass'),
            ('node.k8s.io/v1', 'RuntimeClass'))  # fmt: skip
-"""What others refer to, in the order in which it is made."""
+"""The kinds that other objects refer to, in the order in which they are created."""
 ESTABLISHED_S = 30
 
 
@@ -96,7 +96,7 @@ def prepare(client: Client, found: Sequence[Manifest]) -> None:
 
 
 def settle(client: Client) -> None:
-    """Until all definitions are served."""
+    """Wait until all definitions are served."""
     end = time.monotonic() + ESTABLISHED_S
     while time.monotonic() < end:
         _, listed = client.call('GET', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions')

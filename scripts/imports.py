@@ -52,7 +52,7 @@ def import_graph(root: Path, package: str) -> Graph:
 
 
 def room_of(module: str) -> str:
-    """Empty for a package's own `__init__.py`."""
+    """The room that contains a module; empty for a package's own `__init__.py`."""
     return ''.join(module.split('.')[1:2])
 
 

@@ -55,7 +55,7 @@ async def settle(cluster: Cluster, record: Record) -> list[State]:
 
 
 async def put_once_there_is_room(client: StoreClient) -> None:
-    """A member notices a healed disk only at its next attempt to write. Raises NoSpace if none does."""
+    """Put a key, retrying while the disk is full: a member notices free space only when it writes. Raises NoSpace."""
     for _ in range(int(HEAL_S / POLL_S)):
         with contextlib.suppress(NoSpace):
             await client.put(END, b'')
@@ -65,7 +65,7 @@ async def put_once_there_is_room(client: StoreClient) -> None:
 
 
 async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
-    """Prints the figures. Returns whether all is well."""
+    """Run the faults and print the figures. Returns whether all is well."""
     cluster, record, until = Cluster(env, directory, args.stores, args.flag or ()), Record(), asyncio.Event()
     clients = [StoreClient(cluster.endpoints, env, deadline_s=20.0) for _ in range(args.writers + 2)]
     witness = Witness(cluster.endpoints, env, random.Random(args.seed + 1))

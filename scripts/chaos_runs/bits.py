@@ -26,7 +26,7 @@ def by_kind(files: Iterable[Path], kinds: Mapping[str, str]) -> dict[str, list[P
 
 
 def flip(file: Path, rng: random.Random, aim: bytes = b'') -> int:
-    """Returns the byte's offset. The file keeps its size and its times.
+    """Flip one bit of a file and return the byte's offset. The file keeps its size and its times.
 
     Much of a store's files is zeros and free pages. So the bit lies in a copy of `aim`, or else near a byte that is
     not zero, if one is found.

@@ -43,10 +43,10 @@ FILES = {
     'key or certificate': r'/pki/|/kubeconfig$',
     'cluster.json': r'/cluster\.json$',
 }
-"""Volumes and plain logs are the users' own files, which have no checksum in Kubernetes either."""
+"""The kinds of files to damage. Volumes and plain logs are the users' own, with no checksum in Kubernetes either."""
 CLOCKS = ('-400d', '-2d', '+2d', '+400d')
 FAKETIME = ('env', 'FAKETIME_DONT_FAKE_MONOTONIC=1', 'FAKETIME_FORCE_MONOTONIC_FIX=0', 'faketime', '-m', '-f')
-"""Without the second variable, Python's threads spin while they wait for each other."""
+"""The command prefix for a wrong clock. Without the second variable, Python's threads spin while they wait."""
 WRONG_CLOCK_S = 8.0
 """How long a cluster runs with a wrong clock."""
 
@@ -105,7 +105,7 @@ class Site:
             yield http
 
     def count(self, command: tuple[str, ...]) -> int:
-        """The processes with this command line."""
+        """The number of processes with this command line."""
         found = 0
         for process in psutil.Process(self.machine.pid).parent().children(recursive=True):
             with contextlib.suppress(psutil.Error):
@@ -114,7 +114,7 @@ class Site:
 
 
 class Trials:
-    """Each fault leaves the cluster running."""
+    """The faults of a whole cluster. Each leaves the cluster running."""
 
     def __init__(self, site: Site, rng: random.Random) -> None:
         self._site, self._rng = site, rng
@@ -133,7 +133,7 @@ class Trials:
             self.problems.append(f'wrong: the container of the StatefulSet runs {count} times')
 
     def _cut_power(self, *, twice: bool) -> None:
-        """The history and the log store do not sync each entry, so they may lose their newest."""
+        """Cut the power. The history and the log store do not sync each entry, so they may lose their newest."""
         site = self._site
         with meanwhile(self.contents.write):
             self._black_out()
@@ -152,7 +152,7 @@ class Trials:
         self._site.machine.kill()
 
     def _wrong_clock(self, offset: str) -> None:
-        """That start may fail. The next one, with the right time, must find everything."""
+        """Start with a wrong clock, which may fail. The next start, with the right time, must find everything."""
         must(self._site.cluster('down'))
         if refusal := self._site.up(*FAKETIME, offset):
             print(f'  the cluster does not start: {refusal.strip().splitlines()[-1]}', flush=True)
@@ -185,7 +185,7 @@ class Trials:
         {'history': self.contents.versions, 'log store': self.contents.lines}.get(kind, set()).clear()
 
     def _replace(self, marker: Path) -> None:
-        """Do what a damaged member advises."""
+        """Run the `kctl cluster replace` command that a damaged member advises."""
         _, found, rest = marker.read_text().partition('kctl cluster replace ')
         if not found:
             raise LabError(f'{marker.parent.name} names no remedy: {marker.read_text()}')

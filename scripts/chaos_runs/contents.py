@@ -21,7 +21,7 @@ IMAGE = f'127.0.0.1:{REGISTRY_PORT}/keeper:1'
 CORE = '/api/v1/namespaces/default'
 KEEPER = ('sleep', '86401')
 CANARY = b'CANARY'
-"""Every value contains it, so that a flipped bit can be aimed at values."""
+"""A marker in every value, so that a flipped bit can be aimed at values."""
 WRITE_PAUSE_S = 0.02
 LINES = 20
 VERSIONS = 3
@@ -44,7 +44,10 @@ def _pod(script: str, **spec: Any) -> dict[str, Any]:
 
 
 class Contents:
-    """Each `check_` method yields a sentence for everything that is lost or wrong."""
+    """The data that a cluster must keep.
+
+    Each `check_` method yields a sentence for everything that is lost or wrong.
+    """
 
     def __init__(self, api: Callable[[], contextlib.AbstractContextManager[Http]], shell: Callable[[str], str]) -> None:
         """shell: runs a line on the machine and returns its output."""
@@ -137,7 +140,7 @@ class Contents:
             raise LabError(f'{e}:\n{self._shell("cat err; kctl why pod/keeper-0 2>&1 || true")}') from None
 
     def _check_logs(self, api: Http) -> Iterator[str]:
-        """A new pod prints numbered lines."""
+        """Check the stored logs, with a new pod that prints numbered lines."""
         name = f'talk-{self._rounds}'
         lines = {f'{name}.{n} {_value(f"{name}.{n}")}' for n in range(LINES)}
         script = '; '.join(f'echo {line}' for line in sorted(lines))

@@ -19,19 +19,19 @@ xfstests cuts the power in this way. Source: Linux, Documentation/admin-guide/ex
 
 
 class Disk:
-    """It is mounted only in the machine's namespace, so it goes away with the machine."""
+    """An ext4 disk that is mounted only in the machine's namespace, so that it goes away with the machine."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         self._image = machine.home / 'disk.img'
         self.inside = machine.home / 'disk'
-        """Its path on the machine."""
+        """The disk's path on the machine."""
         self.inside.mkdir()
         machine.run('mkfs.ext4', '-q', '-E', 'lazy_itable_init=0,lazy_journal_init=0', self._image, SIZE)
 
     @property
     def outside(self) -> Path:
-        """Its path for this process."""
+        """The disk's path for this process."""
         return Path(f'/proc/{self._machine.pid}/root{self.inside}')
 
     def mount(self) -> None:
@@ -42,7 +42,7 @@ class Disk:
         return subprocess.check_output(['losetup', '--associated', self._image], env={'PATH': PATH})
 
     def cut_power(self) -> None:
-        """Whatever was not synced is lost, in every file and directory."""
+        """Cut the disk's power. Whatever was not synced is lost, in every file and directory."""
         fd = os.open(self.outside, os.O_RDONLY | os.O_DIRECTORY)
         try:
             device = os.fstat(fd).st_dev

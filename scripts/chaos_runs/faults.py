@@ -31,7 +31,10 @@ Fault = Callable[[Member, float], Awaitable[None]]
 
 
 class Torment:
-    """At most a minority is disturbed at once, except by a power cut of all. Half of the faults hit the leader."""
+    """Inflicts the faults.
+
+    At most a minority suffers at once, except in a power cut of all. Half of them hit the leader.
+    """
 
     def __init__(self, cluster: Cluster, record: Record, rng: random.Random, only: str) -> None:
         self._cluster, self._record, self._rng = cluster, record, rng
@@ -98,14 +101,14 @@ class Torment:
         self._cluster.links.heal(member.place)
 
     async def _fill(self, member: Member, pause_s: float, *, tables: bool) -> None:
-        """Neither the log nor the tables can grow; with `tables`, only the larger of the two."""
+        """Simulate a full disk: neither the log nor the tables can grow, or with `tables` only the larger one."""
         segments = [size for p in sorted(member.data.glob('wal/*.wal')) if (size := _size(p))]
         member.limit_files(max([*segments[-1:], _size(member.data / 'state' / 'data.mdb') * tables]))
         await asyncio.sleep(pause_s)
         member.limit_files(resource.RLIM_INFINITY)
 
     async def _jump(self, member: Member, _: float) -> None:
-        """The clock stays wrong, through restarts, until its next jump."""
+        """Make a member's clock jump. It stays wrong, through restarts, until its next jump."""
         member.controls.set_clock(self._rng.choice([-YEAR_S, -3600.0, 3600.0, YEAR_S]))
 
     async def _cut_power(self, members: Sequence[Member], pause_s: float) -> None:
@@ -118,7 +121,7 @@ class Torment:
         await self._restart(members)
 
     async def _flip(self, member: Member, _: float, *, kind: str) -> None:
-        """The member must go on serving the right values, or end with the remedy. Then it is replaced."""
+        """Flip a bit. The member must go on serving the right values, or exit with the remedy. Then it is replaced."""
         cluster, rng = self._cluster, self._rng
         if kind == 'snapshot':
             await cluster.renew(member)
@@ -164,7 +167,7 @@ class Torment:
 
 
 def _size(file: Path) -> int:
-    """0 for a file that the member has just removed."""
+    """A file's size; 0 if the member has just removed it."""
     try:
         return file.stat().st_size
     except FileNotFoundError:

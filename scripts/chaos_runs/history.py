@@ -23,7 +23,7 @@ from tests.sim.kstore.raft_world import Violation
 from tests.sim.kstore.workload import Workload
 
 OURS = (b'/k/', b'/l/')
-"""Only the witnesses write these keys."""
+"""The key prefixes that only the witnesses write."""
 PACE_S = 0.25
 """Mean pause between two requests of one of the witnesses: the order of all of them has to be found afterwards."""
 CLIENTS = 6
@@ -56,7 +56,7 @@ class Witness:
         self._watchers.append(tasks.start_detached('ledger', self._write_down(c[5])))
 
     async def _write_down(self, client: StoreClient) -> None:
-        """Everything that happens, of others too: revisions are shared."""
+        """Record every event in the ledger, including those of other clients, since revisions are shared."""
         leased: dict[bytes, int] = {}
         ledger = self._ledger
         async with client.watch(b'/', b'0', revision=2) as stream:
@@ -74,7 +74,7 @@ class Witness:
                 self._more.set()
 
     async def judge(self) -> str:
-        """What is wrong; empty when nothing is."""
+        """Check the recorded history, and return what is wrong; empty if nothing is."""
         async with asyncio.timeout(FINISH_S):
             await asyncio.gather(*self._workers)
             last = await self._clients[0].put(b'/end', b'')

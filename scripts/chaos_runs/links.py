@@ -16,12 +16,12 @@ PIECE_BYTES = 64 * 1024
 
 
 class Link:
-    """From one member to another."""
+    """A proxy for the connections from one member to another."""
 
     def __init__(self, target: int) -> None:
         self._target = target
         self._open = {True: asyncio.Event(), False: asyncio.Event()}
-        """By direction: towards the target, and back."""
+        """Whether bytes pass, by direction: towards the target, and back."""
         self.heal()
         self._flows: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
@@ -81,7 +81,7 @@ class Links:
         return await link.serve()
 
     def cut(self, member: int, *, both: bool) -> None:
-        """Nothing that `member` says arrives; with `both` it hears nothing either."""
+        """Cut all that `member` sends, and with `both` also all that it would receive."""
         for (source, target), link in self._links.items():
             if source == member:
                 link.cut(back=both)

@@ -78,7 +78,7 @@ class Writer:
 
 @contextlib.contextmanager
 def failed(cluster: LabCluster, server: Machine, fault: str) -> Iterator[None]:
-    """The server has one of FAULTS during the block, and serves again after it."""
+    """Give a server one of FAULTS during the block. It serves again afterwards."""
     if fault != 'kill -9':
         server.pull_cable()
     if fault != 'pulled cable':

@@ -31,7 +31,7 @@ POWER_FAILS = signal.SIGUSR1
 
 
 class Controls:
-    """What the script and one member tell each other. It outlives the member's process."""
+    """The files through which the script and one member communicate. They outlive the member's process."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -49,7 +49,7 @@ class Controls:
         return self._synced / f'{file.parent.parent.name}-{file.name}'
 
     def lose_unsynced(self, rng: random.Random) -> int:
-        """Treat what a dead member had not synced as a power cut may. Returns the bytes that were at stake."""
+        """Damage what a dead member had not synced, as a power cut may. Returns the number of unsynced bytes."""
         at_stake = 0
         for note in sorted(self._synced.iterdir()):
             size, _, name = note.read_text().partition(' ')

@@ -16,7 +16,7 @@ from kstore.model import prefix_end
 PREFIX = b'/chaos/'
 COUNTER = b'/chaos-counter'
 WRITE_PAUSE_S = 0.004
-"""Between two writes of one writer: enough load to be in the middle of something whenever a member dies."""
+"""The pause between two writes of one writer: short enough that one is in flight whenever a member dies."""
 READ_KEYS = 5_000
 """Keys read at once: one long list would keep a busy member from its heartbeats."""
 
@@ -115,7 +115,7 @@ async def follow(client: StoreClient, record: Record) -> None:
 
 
 def judge(record: Record, states: Sequence[State]) -> dict[str, int]:
-    """Every figure but the first must be 0."""
+    """Count the acknowledged writes, and what is lost or wrong. Every figure but the first must be 0."""
     there = states[0]
     lost = sum(
         1 for state in states for key, (value, revision) in record.acknowledged.items()

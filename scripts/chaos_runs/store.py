@@ -34,7 +34,7 @@ class Died(Exception):
 @dataclass
 class Member:
     place: int
-    """Its number among the addresses. A replacement has the same place and a new id."""
+    """The member's index among the addresses. A replacement has the same place and a new id."""
     id: int
     address: tuple[str, int]
     root: Path
@@ -42,7 +42,7 @@ class Member:
     """The port of each other member → the proxy that leads there."""
     process: Process | None = None
     damaged: bool = False
-    """One of its bits was flipped, so it may end by itself."""
+    """Whether one of the member's bits was flipped, so that it may exit by itself."""
 
     @property
     def data(self) -> Path:
@@ -100,7 +100,7 @@ class Cluster:
         return [m.address for m in self.members]
 
     async def start(self, member: Member) -> None:
-        """Does nothing to a member that runs."""
+        """Start a member, unless it is running."""
         if member.process is not None:
             return
         controls, routes = str(member.controls.directory), json.dumps(member.routes)
@@ -122,7 +122,7 @@ class Cluster:
                 self.deaths.append(f'member {member.id} ended by itself with {code}: {member.last_words}')
 
     def client_of(self, member: Member, deadline_s: float) -> StoreClient:
-        """A client that asks nobody else."""
+        """A client that talks only to this member."""
         return StoreClient([member.address], self.env, deadline_s=deadline_s, follow_leader=False)
 
     async def serves(self, member: Member) -> bool:

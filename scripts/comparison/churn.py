@@ -40,7 +40,7 @@ _RACES = {
     'deleted': r'\\" not found|Precondition failed: UID',
     'terminating': 'is being (terminated|deleted)|has just been deleted',
 }
-"""A controller has met an object that another has just changed. In which controller that happens is chance."""
+"""The errors of a controller that met an object which another had just changed. They hit controllers at random."""
 
 
 def main(arguments: list[str]) -> int:
@@ -123,14 +123,14 @@ async def _churn(
 
 
 async def _metrics_are_available(client: Client) -> None:
-    """Until then, the controllers' discovery would fail."""
+    """Wait until all APIServices are available. Until then, the controllers' discovery would fail."""
     async with asyncio.timeout(START_S):
         while not all(condition_is(one, 'Available') for one in (await client.list(APISERVICES)).items):  # noqa: ASYNC110
             await asyncio.sleep(0.2)
 
 
 async def _play(cluster: play.Side, scenario: play.Scenario, namespace: str) -> str:
-    """Returns why the scenario did not reach its end, if it did not."""
+    """Play a scenario, and return why it did not reach its end, if it did not."""
     one = play.Play(cluster, namespace, stage.node_names(stage.SHARED), lambda: asyncio.sleep(LOOK_S))
     try:
         await one.create(f'Namespace/{namespace}')

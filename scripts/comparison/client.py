@@ -25,7 +25,7 @@ class Request:
     method: str
     path: str
     body: Any = None
-    """Bytes are sent unchanged; other values are encoded as JSON."""
+    """The body. Bytes are sent unchanged, and other values are encoded as JSON."""
     query: Mapping[str, Any] = field(default_factory=dict)
     headers: Mapping[str, str] = field(default_factory=dict)
 
@@ -65,7 +65,7 @@ class Client:
             self._headers['Authorization'] = f'Bearer {config.token}'
 
     def send(self, request: Request) -> Answer:
-        """Raises OSError and HTTPException. A header with an empty value is left out."""
+        """Send a request, without the headers whose value is empty. Raises OSError and HTTPException."""
         connection = self._connection
         if connection.sock and select.select([connection.sock], [], [], 0)[0]:  # the server has closed it
             connection.close()

@@ -22,7 +22,7 @@ Path = tuple[str | int, ...]
 class Difference:
     column: str
     cause: str
-    """Equal for differences that probably have the same cause. It has no names, values or indexes."""
+    """A text that is equal for differences that probably have the same cause. It has no names, values or indexes."""
     there: str
     here: str
 
@@ -30,7 +30,7 @@ class Difference:
 @dataclass(slots=True)
 class Verdict:
     agreed: dict[str, bool] = field(default_factory=dict)
-    """The columns that apply to this request."""
+    """Whether the answers agree, for each column that applies to this request."""
     differences: list[Difference] = field(default_factory=list)
 
     def add(self, column: str, differences: Iterator[Difference]) -> None:
@@ -49,7 +49,7 @@ def judge(there: Exchange, here: Exchange, service_cidr: str) -> Verdict:
 
 
 def compare(there: Answer, here: Answer) -> Verdict:
-    """No column applies if the real server answers 500. The bodies lose their managedFields."""
+    """Compare two answers, removing their managedFields. No column applies if the real server answers 500."""
     verdict = Verdict()
     if there.code == 500:
         return verdict
@@ -71,7 +71,7 @@ def compare(there: Answer, here: Answer) -> Verdict:
 
 
 def differences(there: Any, here: Any, path: Path = ()) -> Iterator[Difference]:
-    """Of two masked objects."""
+    """The differences between two masked objects."""
     if isinstance(there, dict) and isinstance(here, dict):
         for key in {**there, **here}:
             yield from differences(there.get(key, ABSENT), here.get(key, ABSENT), (*path, key))
@@ -131,7 +131,7 @@ def _codes(there: Answer, here: Answer) -> Iterator[Difference]:
 
 
 def _causes(there: Answer, here: Answer) -> Iterator[Difference]:
-    """A cause is its field and its type. The reason of the Status counts as one."""
+    """Compare the causes of two errors, each by its field and type. The reason of the Status counts as one."""
     reasons = _status(there).get('reason', ''), _status(here).get('reason', '')
     if reasons[0] != reasons[1]:
         yield Difference(
@@ -147,7 +147,7 @@ def _causes(there: Answer, here: Answer) -> Iterator[Difference]:
 
 
 def _messages(answer: Answer) -> set[str]:
-    """Upstream lists causes in the random order of its maps, so their sentences are compared as a set."""
+    """The sentences of an error as a set, since upstream lists causes in the random order of its maps."""
     status = _status(answer)
     message = str(status.get('message', ''))
     details = {key: value for key, value in status.get('details', {}).items() if key != 'causes'}

@@ -18,7 +18,10 @@ BASES_MAX = 8
 
 
 class Corpus:
-    """Its objects are only sent as dry runs. A definition is stored while the objects of its kind are sent."""
+    """A corpus of objects that are sent only as dry runs.
+
+    A definition is stored while the objects of its kind are sent.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._definitions = list(_read(folder / 'crds.jsonl.gz'))
@@ -35,7 +38,7 @@ class Corpus:
             yield Case('corpus-definitions', definition['metadata']['name'], play, definition['kind'])
 
     def objects(self, catalog: Catalog) -> Iterator[Case]:
-        """A kind that is not served gets one request, because all would get the same 404."""
+        """The cases for the objects. A kind that is not served gets one request, because all would get the same 404."""
         for (version, kind), objects in self._objects.items():
             definition = self._defining(version, kind)
             sent = objects if definition or (version, kind) in catalog.resources else objects[:1]
@@ -48,7 +51,7 @@ class Corpus:
                 yield generator.custom(catalog, definition, [{**base, 'metadata': {'name': 'twin'}} for base in bases])
 
     def _defining(self, api_version: str, kind: str) -> Obj | None:
-        """Without its conversion webhook, which the servers would call."""
+        """The definition of a kind, without its conversion webhook, which the servers would call."""
         group, _, version = api_version.partition('/')
         found = self._by_kind.get((group, kind))
         if not found or not any(v['name'] == version and v['served'] for v in found['spec']['versions']):

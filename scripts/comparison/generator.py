@@ -24,7 +24,7 @@ from scripts.comparison.shapes import Catalog, Shape
 from scripts.comparison.values import Edit, plausible, samples, tried
 
 ROUND = 12
-"""Updates of one stored object."""
+"""The number of updates of one stored object."""
 _SERVERS = frozenset({'resourceVersion', 'uid', 'selfLink', 'managedFields', 'generation', 'creationTimestamp'})
 """Metadata that clients seldom set."""
 _SETTLED = {
@@ -55,7 +55,7 @@ class Subject:
 
     @cached_property
     def fields(self) -> list[tuple[Path, Shape, float]]:
-        """Each with its weight. What many kinds share weighs less."""
+        """The kind's fields, each with its weight in a sample. What many kinds share weighs less."""
         found = []
         for path, shape, above in self.shape.walk():
             weight = 0.02 if 'PodSpec' in above and self.kind != 'Pod' else 1.0
@@ -64,7 +64,7 @@ class Subject:
         return [entry for entry in found if entry[0] not in {('apiVersion',), ('kind',)}]
 
     def base_for(self, edit: Edit, random: Random) -> Obj:
-        """Mostly one that has the field already."""
+        """Choose the base object for an edit, preferring one that has the field already."""
         reach = [edit.reach(base) for base in self.bases]
         return random.choices(self.bases, [1 if depth == max(reach) else 0.1 for depth in reach])[0]
 
@@ -79,7 +79,7 @@ def builtin(catalog: Catalog) -> Iterator[Subject]:
 
 
 def custom(catalog: Catalog, definition: Obj, bases: Sequence[Obj]) -> Subject:
-    """The objects have one version."""
+    """The subject for a custom resource. All its base objects have one version."""
     name = bases[0]['apiVersion'].rpartition('/')[2]
     version = next(version for version in definition['spec']['versions'] if version['name'] == name)
     status = 'status' in version.get('subresources', {})
@@ -93,7 +93,7 @@ class Generator:
     """A regular expression for the paths to change."""
 
     def cases(self, category: str, subjects: Sequence[Subject], requests: int) -> Iterator[Case]:
-        """The kinds share about so many requests for each seed, the larger ones getting more."""
+        """The cases of a category. The kinds share about `requests` for each seed, and larger ones get more."""
         sizes = [sum(weight for _, _, weight in subject.fields) ** 0.7 for subject in subjects]
         for subject, size in zip(subjects, sizes, strict=True):
             steps: list[Step] = []
@@ -176,7 +176,7 @@ def _play(subject: Subject, steps: list[Step], api: Session) -> None:
 
 
 def _enriched(subject: Subject, base: Obj, path: Path, random: Random) -> Obj:
-    """With a plausible value in a neighbouring field, for the rules that concern two fields."""
+    """The base with a plausible value in a neighbouring field, for the rules that concern two fields."""
     depth = max(len(path) - random.choice((1, 2)), 0)
     near = [(p, shape) for p, shape, _ in subject.fields if p[:depth] == path[:depth] and len(p) == depth + 1]
     other, shape = random.choice(near)
@@ -199,7 +199,7 @@ def _post(base: Obj, body: Any, api: Session, **options: Any) -> Answer:
 
 
 def _as_go_holds(obj: Obj) -> Obj | None:
-    """None if the object does not fit its Go type."""
+    """The object as a Go client would hold it; None if it does not fit its Go type."""
     group, _, version = obj['apiVersion'].rpartition('/')
     schema = find(group, version, obj['kind'])
     assert schema is not None
@@ -250,7 +250,7 @@ def _settled(api: Session, obj: Obj) -> Obj:
 
 
 def _without_owners(obj: Obj, edit: Edit) -> Obj:
-    """The server keeps managedFields that an update leaves out, and the request is easier to read."""
+    """The object without managedFields, for a readable request. The server keeps those that an update leaves out."""
     if 'managedFields' in edit.path or not isinstance(obj.get('metadata'), dict):
         return obj
     return {**obj, 'metadata': {key: value for key, value in obj['metadata'].items() if key != 'managedFields'}}

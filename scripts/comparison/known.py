@@ -34,6 +34,6 @@ KNOWN = (
 
 
 def row_of(difference: Difference, request: Request) -> str:
-    """Empty if the difference is not deliberate."""
+    """The row of docs/divergences.md that explains a difference; empty if the difference is not deliberate."""
     texts = difference.there, difference.here, request.path + (request.data or b'').decode(errors='replace')
     return next((k.row for k in KNOWN if all(map(re.search, (k.there, k.here, k.sent), texts))), '')

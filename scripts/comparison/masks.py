@@ -25,7 +25,7 @@ RECENT = timedelta(days=2)
 
 
 class Mask:
-    """For the answers to one request. `sent` has the words that the requests to both sides contain."""
+    """Masks the answers to one request. `sent` has the words that the requests to both sides contain."""
 
     def __init__(self, sent: str = '', service_cidr: str = '127.96.0.0/16') -> None:
         self._sent = sent

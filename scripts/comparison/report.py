@@ -16,7 +16,7 @@ THRESHOLDS = {BOTH: 0.999, 'managedFields': 0.995, 'causes': 0.995, 'warnings': 
 ORDER = (LENIENT, STRICT, *COLUMNS)
 LINE_MAX = 900
 DOCUMENTS = 'openapi'
-"""This category compares thousands of parts of a few answers. It would inflate the totals, so they leave it out."""
+"""The category that compares thousands of parts of a few answers. The totals omit it, since it would inflate them."""
 
 
 @dataclass(slots=True)
@@ -41,7 +41,7 @@ class Report:
         self._uncounted = 0
 
     def add(self, case: Case, exchange: Exchange, verdict: Verdict) -> list[Group]:
-        """Returns the groups that this request is the first of."""
+        """Count a verdict, and return the groups of which this request is the first."""
         if not verdict.agreed:
             self._uncounted += 1
             return []
@@ -82,7 +82,7 @@ class Report:
         yield from self.broken
 
     def table(self) -> Iterator[str]:
-        """In Markdown."""
+        """The lines of the report's Markdown table."""
         yield f'| requests | {" | ".join(COLUMNS)} |'
         yield '|---' * (len(COLUMNS) + 1) + '|'
         for category, counted in self._counted.items():
@@ -118,7 +118,7 @@ class Report:
 
 
 def _share(agreed: int, counted: int) -> str:
-    """Rounded down, so that no figure seems to meet a threshold that it misses."""
+    """Format a percentage, rounded down so that no figure seems to meet a threshold that it misses."""
     return f'{agreed * 10_000 // counted / 100:.2f} %' if counted else ''
 
 

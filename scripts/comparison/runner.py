@@ -45,7 +45,7 @@ class Runner:
                         self.report.broken.append(f'{case.category}/{case.name} broke on "{side.name}": {error}')
 
     def _compare(self, case: Case, real: Session, ours: Session) -> None:
-        """A request that only one side got follows from a difference that is counted already."""
+        """Compare the paired requests. One that only one side got follows from a difference that is counted already."""
         partners = _numbered(ours.exchanges)
         for key, there in _numbered(real.exchanges).items():
             if here := partners.get(key):

@@ -30,7 +30,10 @@ class CaseError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """`play` runs once for each side, and must send the same requests as long as it gets the same answers."""
+    """One test case.
+
+    `play` runs once for each side, and must send the same requests as long as it gets the same answers.
+    """
 
     category: str
     name: str
@@ -50,9 +53,10 @@ def root_of(api_version: str) -> str:
 
 
 class Session:
-    """Keyword arguments that a method does not name are query parameters: `dryRun='All'`, `fieldManager='a'`.
+    """Sends and records the requests of one case to one side.
 
-    `obj` needs `apiVersion`, `kind` and `metadata.name`. Its namespace defaults to the case's own.
+    Keyword arguments that a method does not name are query parameters: `dryRun='All'`, `fieldManager='a'`. `obj` needs
+    `apiVersion`, `kind` and `metadata.name`. Its namespace defaults to the case's own.
     """
 
     def __init__(self, client: Client, resources: Resources, namespace: str) -> None:
@@ -92,7 +96,10 @@ class Session:
     def send(
         self, method: str, path: str, body: Any = None, *, headers: Mapping[str, str] | None = None, **query: Any
     ) -> Answer:
-        """Bytes are sent unchanged. A watch needs `watch=True` and `timeoutSeconds`; its answer is a list."""
+        """Send a request.
+
+        Bytes are sent unchanged. A watch needs `watch=True` and `timeoutSeconds`, and returns a list.
+        """
         request = Request(method, path, body, query, headers or {})
         answer = self._client.send(request)
         if self._compared:
@@ -117,7 +124,7 @@ class Session:
         return self.send('PUT', self.path(obj, sub), obj, **query)
 
     def patch(self, obj: Obj, patch: Any, how: str = 'merge', sub: str = '', **query: Any) -> Answer:
-        """`how` is a key of PATCHES."""
+        """Patch an object. `how` is a key of PATCHES."""
         headers = {'Content-Type': PATCHES[how], **query.pop('headers', {})}
         return self.send('PATCH', self.path(obj, sub), patch, headers=headers, **query)
 
@@ -129,7 +136,7 @@ class Session:
 
     @contextlib.contextmanager
     def unobserved(self) -> Iterator[None]:
-        """The requests of this block are not compared."""
+        """Leave the requests of this block out of the comparison."""
         before, self._compared = self._compared, False
         try:
             yield

@@ -22,7 +22,7 @@ class Shape:
     def __init__(self, schema: Obj, definitions: Mapping[str, Obj], field: str = '', owner: str = '') -> None:
         reference = schema.get('$ref') or schema.get('allOf', [{}])[0].get('$ref', '')
         self.name = reference.rpartition('.')[2]
-        """Of its definition, without the package."""
+        """The name of the field's definition, without the package."""
         self.field = field
         self.owner = owner
         """The name of the definition that has the field."""
@@ -67,7 +67,7 @@ class Catalog:
         self._definitions: dict[str, dict[str, Obj]] = {}
         self.resources: Resources = {}
         self.subresources: set[tuple[str, str]] = set()
-        """Pairs such as `apps/v1` and `deployments/status`."""
+        """The subresources that the server has, as pairs such as `apps/v1` and `deployments/status`."""
         groups = self._get('/apis')['groups']
         self.versions = ['v1', *(version['groupVersion'] for group in groups for version in group['versions'])]
         for version in self.versions:
@@ -85,7 +85,7 @@ class Catalog:
         return Shape({'$ref': name}, definitions)
 
     def custom(self, schema: Obj) -> Shape:
-        """Of a version of a CustomResourceDefinition, with the metadata that every object has."""
+        """The shape of one version of a CustomResourceDefinition, with the metadata that every object has."""
         metadata = self.shape('v1', 'ConfigMap').children['metadata']
         shape = Shape({'properties': {}, **schema}, {})
         shape.children['metadata'] = metadata

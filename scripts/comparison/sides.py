@@ -40,7 +40,7 @@ class Side:
         self.name = name
         self.folder = folder / name
         self.authority = Authority(self.folder, Env.real())
-        """Its files are `ca.crt` and `ca.key` in `folder`."""
+        """The side's certificate authority. Its files are `ca.crt` and `ca.key` in `folder`."""
         self.token_key = self.authority.signing_key('sa')
         self.kubeconfig = self.folder / 'kubeconfig'
         self._stack = stack

@@ -94,7 +94,7 @@ def _key(shape: Shape) -> str:
 
 
 def tried(shape: Shape, random: Random) -> Iterator[tuple[Any, float]]:
-    """Each value with its weight in a sample."""
+    """The values to try in a field, each with its weight in a sample."""
     good = plausible(shape)
     yield good, 3
     yield ABSENT, 1

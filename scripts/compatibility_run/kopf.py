@@ -126,12 +126,15 @@ made 2>warned; grep 'Accessing as user-agent' warned; grep 'Also update status.f
 ! $K patch kex kopf-example-1 --subresource=status --type=merge -p '{"status":{"field":"x"}}' 2>err; grep 'status.field MUST be equal' err
 $K patch kex kopf-example-1 --subresource=status --type=merge -p '{"status":{"field":"value"}}'; is {.status.field} value; gone; stopped""",
 }
-"""These act on every namespace: one after the other, after the rest."""
+"""The examples that act on every namespace. They run one after the other, after the rest."""
 
 
 @contextmanager
 def fetched() -> Iterator[tuple[Path | None, Path, str]]:
-    """(directory of the examples or None, directory of their libraries, why there are none)."""
+    """Fetch kopf's examples.
+
+    Returns their directory or None, the directory of their libraries, and why there are none.
+    """
     with tempfile.TemporaryDirectory() as place:
         root = Path(place)
         release = f'kopf=={version("kopf")}'

@@ -18,7 +18,7 @@ KINDS = {
     21: 'map', 22: 'pointer', 23: 'slice', 24: 'string', 25: 'struct',
 }  # fmt: skip
 _HEADER = 48
-"""Bytes of the part that every type has."""
+"""The size of the header that every Go type has."""
 _OWN_PART = {'struct': 32, 'slice': 8, 'pointer': 8}
 """Bytes between that part and the package of a named type."""
 _NAMED, _EXTRA_STAR, _HAS_TAG = 4, 2, 2
@@ -33,7 +33,7 @@ class Field:
 
 
 class Program:
-    """A type is its address."""
+    """The type tables of a Go program. A type is identified by its address."""
 
     def __init__(self, path: Path) -> None:
         self._data = data = path.read_bytes()
@@ -56,11 +56,11 @@ class Program:
         return KINDS.get(self._read('B', at + 23) & 31, '')
 
     def element(self, at: int) -> int:
-        """Of a pointer, a slice or a map."""
+        """The element type of a pointer, a slice or a map."""
         return self._read('Q', at + _HEADER + (8 if self.kind(at) == 'map' else 0))
 
     def text(self, at: int) -> str:
-        """As Go prints the type: `[]v1.Container`."""
+        """The type's name as Go prints it: `[]v1.Container`."""
         text = self._name(self._base + self._read('i', at + 40))[0]
         return text[1:] if self._read('B', at + 20) & _EXTRA_STAR else text
 

@@ -48,7 +48,7 @@ METRICS_STRUCTS: dict[str, list[Row]] = {
         *_SAMPLE, ('containers', 4, f'@{METRICS}.ContainerMetrics', 'r', '[]v1beta1.ContainerMetrics'),
     ],
 }  # fmt: skip
-"""Upstream serves these from another program."""
+"""The structs of the metrics API, which upstream serves from another program."""
 ADMISSION = 'io.k8s.api.admissionregistration.v1'
 PROMOTED = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
 """Kinds that we serve in v1 while the release has them in v1alpha1."""
@@ -86,7 +86,7 @@ def main() -> None:
 
 
 def bare(schema: Json) -> Json:
-    """Without descriptions, which are upstream's words."""
+    """The schema without descriptions, which are upstream's words."""
     kept = {key: value for key, value in schema.items() if key != 'description'}
     if 'properties' in kept:
         kept['properties'] = {key: bare(value) for key, value in kept['properties'].items()}
@@ -149,7 +149,7 @@ def row(program: Program, at: int, tags: dict[str, str], todo: list[int]) -> Row
 
 
 def shape(program: Program, at: int, todo: list[int]) -> str:
-    """Of a single value; empty for a list or map. A struct is added to `todo`."""
+    """The shape of a single value; empty for a list or map. A struct is added to `todo`."""
     kind, name = program.kind(at), definition_name(program.full_name(at))
     if name in SPECIAL:
         return SPECIAL[name]

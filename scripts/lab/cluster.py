@@ -33,12 +33,12 @@ def until(what: str, condition: Callable[[], T], timeout_s: float = WAIT_S) -> T
 
 class LabCluster:
     def __init__(self, lab: Lab, env: Mapping[str, str] | None = None) -> None:
-        """env: for every command; sets flags of the components."""
+        """env: environment variables for every command, which set flags of the components."""
         self.lab = lab
         self.env = {'KUBELING_IMAGE_SOURCES': 'catalogue', **(env or {})}
         self.processes: dict[Machine, Process] = {}
         self.tokens: dict[str, str] = {}
-        """By role, as the first server printed them."""
+        """The join tokens by role, as the first server printed them."""
 
     def form(self, servers: int, agents: int = 0, *flags: str) -> list[Machine]:
         """Boot new machines and return them once all are ready. flags: of the first server."""
@@ -76,7 +76,7 @@ class LabCluster:
         return done.stdout + done.stderr
 
     def leader(self, server: Machine) -> Machine:
-        """Of the store, as that server sees it."""
+        """The machine whose store member leads, as that server sees it."""
         found = until(
             'a leader',
             lambda: re.search(r'^(\S+) +\S+ +leader', self.kctl(server, 'machines', check=False), re.MULTILINE),

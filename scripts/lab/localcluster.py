@@ -25,12 +25,15 @@ from kctl.local.processes import running
 ROOT = Path(__file__).resolve().parents[2]
 KCTL = (sys.executable, '-m', 'kctl', 'cluster')
 OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue'}
-"""For the environment of each `kctl` that starts a cluster of ours."""
+"""The environment for each `kctl` that starts a cluster of ours, so that it asks no registry."""
 
 
 @contextlib.contextmanager
 def cluster(*flags: str, **settings: str) -> Iterator[Path]:
-    """Its data directory. flags: of `kctl cluster up`. settings: environment variables that configure components."""
+    """Run a cluster and yield its data directory.
+
+    flags: of `kctl cluster up`. settings: variables for its components.
+    """
     with directory() as data:
         up(data, *flags, **settings)
         yield data
@@ -55,7 +58,7 @@ def up(data: Path, *flags: str, **settings: str) -> None:
 
 
 def components(data: Path, env: Env) -> dict[str, psutil.Process]:
-    """The running ones, by name."""
+    """The processes of the running components, by name."""
     layout = Layout.load(data, env)
     assert layout is not None
     return {c.name: process for c in everyone(layout) if (process := running(layout, c.name, env))}

@@ -40,7 +40,7 @@ echo booted
 cat
 exit
 """
-"""The shell reaps orphans while it waits for `cat`."""
+"""A machine's init process. The shell reaps orphans while it waits for `cat`."""
 OUTSIDE = 200
 """Last octet of the addresses of the machine `outside`."""
 CLONE_NEWNET = 0x40000000
@@ -91,7 +91,7 @@ class Machine:
 
     @property
     def pid(self) -> int:
-        """Of its init, as the host sees it."""
+        """The pid of the machine's init, as the host sees it."""
         assert self._init is not None, f'{self.name} is off'
         return self._init.pid
 

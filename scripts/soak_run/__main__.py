@@ -39,7 +39,7 @@ from scripts.soak_run.memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, pea
 
 VICTIMS = ('store-leader', 'manager-leader', 'store-leader', 'simulator-1', 'scheduler-leader')
 KILLS_UNTIL, JUDGED_FROM = 0.4, 0.5
-"""Shares of the run."""
+"""The fractions of the run at which the kills stop and the judging of memory begins."""
 KILL_S, FLAP_S, LEDGER_S, SAMPLE_S, SHOW_S = 45.0, 5.0, 0.25, 2.0, 30.0
 CONVERGE_S = 300.0
 PROBLEMS_SHOWN = 20
@@ -53,7 +53,7 @@ class Soak:
         self._victims = itertools.cycle(VICTIMS)
         self._kills = Counter[str]()
         self._cpu_s: dict[tuple[str, int], float] = {}
-        """By component and pid, for every process that was seen."""
+        """The CPU seconds of every process that was seen, by component and pid."""
         self._memory_mb: dict[str, float] = {}
         self._judged_mb: dict[str, list[float]] = defaultdict(list)
 
@@ -98,7 +98,10 @@ class Soak:
         self._say(f'{victim}: {outcome}')
 
     async def _sample(self) -> None:
-        """Anonymous memory: pages of the store's files are the kernel's cache."""
+        """Sample each process's anonymous memory.
+
+        Pages of the store's files are the kernel's cache, and do not count.
+        """
         for name, process in localcluster.components(self._layout.data, self._env).items():
             with contextlib.suppress(psutil.NoSuchProcess):
                 memory = process.memory_info()

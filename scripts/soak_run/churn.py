@@ -117,7 +117,7 @@ class Churn:
         await create(self._client, DAEMONSETS, workload(self._daemon.name))
 
     async def change_workload(self) -> None:
-        """Names are never reused, so state that a component keeps by name would grow."""
+        """Change one workload. Names are never reused, so state that a component keeps by name would grow."""
         if len(self._workloads) < self._wanted:
             await self._create()
             return
@@ -173,7 +173,7 @@ class Churn:
         await acknowledged(self._client.patch, NODES, node, {'metadata': {'annotations': {STATE: state}}})
 
     async def differences(self) -> list[str]:
-        """Between the cluster and the expected state; none once it has converged."""
+        """The differences between the cluster and the expected state; none once it has converged."""
         nodes = (await acknowledged(self._client.list, NODES)).items
         healthy = sum(condition_is(node, 'Ready') and not spec_of(node).get('taints') for node in nodes)
         found = [] if healthy == self._nodes else [f'{healthy} of {self._nodes} nodes are Ready and untainted']

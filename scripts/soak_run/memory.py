@@ -14,11 +14,11 @@ from itertools import pairwise
 
 PARTS = 6
 JUDGED_S_MIN = 600.0
-"""In a shorter run the bounded windows are still filling."""
+"""The shortest time over which memory is judged. In a shorter run the bounded windows are still filling."""
 SHORT_WINDOWS = {'KAPI_EVENT_TTL_S': '60', 'KAPI_WATCH_HISTORY_MIB': '8', 'KSTORE_COMPACT_AGE_S': '60'}
 """With these settings, Events, watch history and old revisions reach their steady size before the judged time."""
 ALLOWED_MB = {'store': 16, 'api': 16, 'simulator': 8, 'manager': 8}
-"""For fragmentation and small caches."""
+"""The growth that each role is allowed for fragmentation and small caches."""
 
 
 def peaks(samples: Sequence[float]) -> list[float]:
@@ -27,6 +27,6 @@ def peaks(samples: Sequence[float]) -> list[float]:
 
 
 def trend_mb(samples: Sequence[float]) -> float:
-    """Never more than the rise from the first part to the last."""
+    """The memory trend in MB: the median rise over all parts, but at most the rise from the first to the last."""
     rises = [later - earlier for earlier, later in pairwise(peaks(samples))]
     return min(statistics.median(rises) * len(rises), sum(rises))

@@ -12,12 +12,12 @@ from tests.support.needs import SUPPORTED_PYTHONS, complaint, is_fatal, is_met
 
 ROOT = Path(__file__).resolve().parents[2]
 MOST_WORKERS = 8
-"""Each worker runs up to three clusters at a time, and a machine has 31 blocks of addresses for them."""
+"""Most test workers. Each runs up to three clusters at a time, and a machine has 31 blocks of addresses for them."""
 WORKERS = min(len(os.sched_getaffinity(0)) + 1, MOST_WORKERS)
-"""Tests of real processes wait for a fifth of their time, which one more worker fills."""
+"""The number of test workers. Tests of real processes wait for a fifth of their time, which one more worker fills."""
 PYTEST = (sys.executable, '-m', 'pytest', '-n', str(WORKERS), '--no-loadscope-reorder')
 ENVIRONMENT = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
-"""Each worker collects all tests, and compiling them takes longer than the rest of that."""
+"""The workers' environment, with bytecode caching on: each collects all tests, and compiling is most of that work."""
 
 
 def on_other_pythons() -> list[str]:

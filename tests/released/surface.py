@@ -18,7 +18,7 @@ PUBLIC = ('kubeling.client', 'kubeling.controller', 'kubeling.store', 'kubeling.
 
 
 def parameters(value: Any) -> list[str] | None:
-    """As in a `def`, with `=` after optional ones and `async` in front of a coroutine's. None if it has no own."""
+    """A callable's parameters as in a `def`, with `=` after optional ones and `async` first. None if it has no own."""
     if inspect.isclass(value):
         own = inspect.isfunction(value.__init__) or inspect.isfunction(value.__new__)
         if not own or issubclass(value, enum.Enum) or getattr(value, '_is_protocol', False):

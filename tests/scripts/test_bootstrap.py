@@ -1,4 +1,4 @@
-"""The environment of a checkout goes wherever the checkout goes."""
+"""A checkout's virtual environment keeps working when the checkout is moved or copied."""
 
 from __future__ import annotations
 

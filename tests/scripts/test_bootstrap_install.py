@@ -61,14 +61,16 @@ def test_wheels_are_installed_once_into_the_directory_that_kubeling_venv_names(
         ('python_implementation', 'PyPy', 'PyPy'),
     ],
 )
-def test_another_system_is_named_and_may_build_from_source(script, monkeypatch, capsys, *, function, answer, named):
+def test_an_unsupported_system_is_reported_and_may_build_from_source(
+    script, monkeypatch, capsys, *, function, answer, named
+):
     monkeypatch.setattr(platform, function, lambda: answer)
     script.ensure(dev=False)
     assert f'and this is {named}.' in capsys.readouterr().err
     assert '--only-binary' not in script.ran[0]
 
 
-def test_a_python_that_is_too_new_is_named(script: ModuleType) -> None:
+def test_a_python_that_is_too_new_is_reported(script: ModuleType) -> None:
     script.NEWEST = (3, sys.version_info.minor - 1)
     assert script.unsupported() == f'Python 3.{sys.version_info.minor}'
 

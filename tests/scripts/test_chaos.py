@@ -38,7 +38,7 @@ def test_a_store_survives_power_cuts_and_flipped_bits(fault):
 @pytest.mark.e2e
 @pytest.mark.needs('root', 'lab', 'loop-devices', 'e2fsprogs', 'mount', 'faketime')
 @pytest.mark.parametrize('fault', ['power cut during a start', 'clock -2d'])
-def test_a_whole_cluster_keeps_its_contents(fault):
+def test_a_whole_cluster_keeps_its_contents_under_chaos(fault):
     assert fault in chaos('--cluster', '--seconds', '0', '--stores', '1', '--only', fault)
 
 
@@ -55,7 +55,7 @@ def test_a_power_cut_takes_only_what_was_not_synced(tmp_path):
     assert any(b'\0u' in tail for tail in tails), 'a later sector may arrive without an earlier one'
 
 
-def test_exactly_one_bit_of_what_is_aimed_at_is_flipped(tmp_path):
+def test_chaos_flips_exactly_one_bit_of_the_chosen_value(tmp_path):
     file, sound = tmp_path / 'tables', bytes(5000) + b'value' + bytes(5000)
     file.write_bytes(sound)
     assert bits.flip(file, random.Random(1), b'value') in range(5000, 5005)

@@ -58,16 +58,16 @@ def report_of(*pairs):
         ({'a': [1, 2]}, {'a': [2, 1]}, None, False),
     ],
 )
-def test_only_what_must_differ_is_masked(there, here, sent, same):
+def test_the_twin_masks_only_what_must_differ(there, here, sent, same):
     assert verdict(there, here, sent).agreed == {'status code': True, 'object': same}
 
 
-def test_managed_fields_are_a_column_of_their_own():
+def test_managed_fields_are_compared_separately_from_the_object():
     there, here = ({'metadata': {'managedFields': [{'manager': 'm', 'fieldsV1': {key: {}}}]}} for key in ('f:a', 'f:b'))
     assert verdict(there, here).agreed == {'status code': True, 'object': True, 'managedFields': False}
 
 
-def test_causes_are_a_set_of_fields_and_types_and_their_texts_are_the_message():
+def test_causes_are_compared_as_a_set_and_their_texts_count_as_the_message():
     assert all(verdict(refusal(('a', 'x'), ('b', 'y')), refusal(('b', 'y'), ('a', 'x'))).agreed.values())
     assert verdict(refusal(('a', 'x')), refusal(('a', 'y'))).agreed == {
         'status code': True,
@@ -77,7 +77,7 @@ def test_causes_are_a_set_of_fields_and_types_and_their_texts_are_the_message():
     assert not verdict(refusal(('a', 'x')), refusal(('b', 'x'))).agreed['causes']
 
 
-def test_one_cause_in_several_places_is_one_group_with_its_smallest_request():
+def test_equal_differences_are_grouped_and_shown_with_their_smallest_request():
     probe = {'probe': {'delay': 0}}
     report = report_of(
         ({'a': [{'probe': {}}]}, {'a': [probe]}), ({'b': {'probe': {}}}, {'b': probe}), ({'c': 1}, {'c': 2})
@@ -99,7 +99,7 @@ def test_a_run_fails_below_a_threshold_and_for_an_unlisted_request_that_only_we_
     assert list(Report().failures()) == ['no request was compared']
 
 
-def test_shrinking_keeps_the_kind_and_what_the_difference_needs():
+def test_shrinking_a_request_keeps_its_kind_and_what_the_difference_needs():
     body = {'kind': 'K', 'a': 1, 'spec': {'b': [{'c': 1}, {'bad': 0, 'd': 2}, 3], 'e': {'f': 4}}}
     assert shrink(body, lambda smaller: 'bad' in str(smaller)) == {'kind': 'K', 'spec': {'b': [{'bad': 0}]}}
     assert shrink(body, lambda smaller: True, tries=1) == {'kind': 'K', 'spec': body['spec']}

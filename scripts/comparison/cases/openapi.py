@@ -24,7 +24,10 @@ _GROUP = 'open-api.example.com'
 
 
 def _bare(value: Any, shared: dict[str, Any], *, names: bool = False) -> Any:
-    """Without descriptions, and with the shared parameters of v2 written out. `names`: the keys are field names."""
+    """The value without descriptions, and with v2's shared parameters written out.
+
+    `names`: its keys are field names.
+    """
     if isinstance(value, list):
         return [_bare(item, shared) for item in value]
     if not isinstance(value, dict):
@@ -36,7 +39,7 @@ def _bare(value: Any, shared: dict[str, Any], *, names: bool = False) -> Any:
 
 
 def _read(api: Session, path: str) -> Any:
-    """The real server calls its index plain text."""
+    """Read an OpenAPI document. The real server labels its index as plain text."""
     with api.unobserved():
         body = api.send('GET', path).body
     return json.loads(body) if isinstance(body, str) else body

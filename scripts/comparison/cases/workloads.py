@@ -19,7 +19,7 @@ def _pod(container: Obj | None = None, notes: Obj | None = None, **spec: Any) ->
 
 
 def _try(api: Session, *pods: Obj) -> None:
-    """Each as a pod, and as a template."""
+    """Dry-run each of these as a pod, and as a template."""
     for pod in pods:
         api.create(pod, dryRun='All')
         template = {'metadata': {'annotations': pod['metadata']['annotations']}, 'spec': pod['spec']}

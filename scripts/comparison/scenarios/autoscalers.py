@@ -22,7 +22,7 @@ async def autoscale(p: Play, *metrics: Obj, target: str = HPA, kind: str = 'Depl
 
 
 async def rests(p: Play, replicas: int, reason: str = 'ReadyForNewScale') -> None:
-    """Until a pass has seen the new size."""
+    """Wait until the autoscaler has seen the new size and gives this reason."""
     await p.status(HPA, currentReplicas=replicas, desiredReplicas=replicas)
     await p.condition(HPA, 'AbleToScale', reason=reason)
 

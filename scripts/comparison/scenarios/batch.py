@@ -181,7 +181,7 @@ async def job_waits_for_its_account(p: Play) -> None:
 
 
 async def cron(p: Play, image: str, **spec: Any) -> None:
-    """Suspended, and last scheduled a week ago."""
+    """Create a CronJob that is suspended, and was last scheduled a week ago."""
     template = {'metadata': {'labels': {'from': 'cron'}}, 'spec': job_spec(p, image, backoffLimit=0)}
     await p.create(CRON, {'schedule': '@yearly', 'suspend': True, 'jobTemplate': template, **spec})
     week_ago = p.now() - timedelta(days=7)
@@ -189,7 +189,7 @@ async def cron(p: Play, image: str, **spec: Any) -> None:
 
 
 async def make_due(p: Play, days_ago: int) -> None:
-    """A missed time starts a Job at once, so no scenario waits for the next minute."""
+    """Make the CronJob due. A missed time starts a Job at once, so no scenario waits for the next minute."""
     day = p.now() - timedelta(days=days_ago)
     await p.patch(CRON, spec={'schedule': f'0 0 {day.day} {day.month} *', 'suspend': True})
     await p.patch(CRON, spec={'suspend': False})

@@ -23,7 +23,7 @@ from scripts.comparison.sides import SetupError, Side, both
 
 NODE_PERIOD_S, NODE_GRACE_S = 1, 30
 SHOWN_MAX = 400
-"""Characters of a value in the report."""
+"""Most characters of a value in the report."""
 
 
 def main(arguments: list[str]) -> int:
@@ -87,7 +87,7 @@ async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario]) -> list
 
 
 def _distinct(outcomes: Sequence[Outcome]) -> Iterator[tuple[str, Pair]]:
-    """A state of an object counts once, however many looks and scenarios have seen it."""
+    """The distinct states of objects. Each counts once, however many looks and scenarios have seen it."""
     seen: set[str] = set()
     for outcome in outcomes:
         for expected, found in outcome.looks:

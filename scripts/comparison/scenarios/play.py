@@ -44,9 +44,9 @@ class Scenario:
     name: str
     steps: Callable[[Play], Awaitable[None]]
     alone: bool
-    """It changes nodes or counts on their room, so it has nodes of its own and no other scenario runs meanwhile."""
+    """Whether the scenario runs alone on its own nodes, because it changes nodes or counts on their room."""
     slow: bool
-    """It waits for one of upstream's timers."""
+    """Whether the scenario waits for one of upstream's timers."""
 
 
 SCENARIOS: list[Scenario] = []
@@ -57,7 +57,7 @@ def scenario(*, alone: bool = False, slow: bool = False) -> Callable[[Callable[[
 
 
 def _by_scenario(obj: Obj) -> Iterator[str]:
-    """An object belongs to the scenario of its namespace. One without is named after that namespace."""
+    """The scenario of an object: that of its namespace. A cluster-scoped object is named after that namespace."""
     about = obj.get('involvedObject') or obj['metadata']
     name = about.get('namespace') or get_path(obj, 'spec.nodeName') or about['name']
     yield '-'.join(name.split('-')[:2])
@@ -106,7 +106,7 @@ class Play:
         return sorted((obj for obj in found if name_of(obj).startswith(prefix)), key=name_of)
 
     def get(self, target: str) -> Obj:
-        """Empty while there is no such object."""
+        """The target from the side's cache; empty while there is no such object."""
         resource, name, namespace = self._locate(target)
         return self._side.informers[resource.kind].store.get(f'{namespace}/{name}' if namespace else name) or {}
 
@@ -144,7 +144,10 @@ class Play:
     # --- pods and workloads
 
     def pod_spec(self, image: str = 'app', *, container: Obj | None = None, **more: Any) -> Obj:
-        """On the first node, unless `nodeSelector` says otherwise: among equal nodes a scheduler chooses at random."""
+        """A pod spec for the first node, unless `nodeSelector` says otherwise.
+
+        Among equal nodes, schedulers pick at random.
+        """
         containers = [{'name': 'c', 'image': image, **(container or {})}]
         return {'containers': containers, 'nodeSelector': {HOST: self.nodes[0]}, **more}
 
@@ -173,7 +176,7 @@ class Play:
             raise Stalled(what) from None
 
     async def status(self, target: str, **wanted: Any) -> None:
-        """Until the status has these fields, for the newest generation. A count of 0 may be absent."""
+        """Wait until the status has these fields, for the newest generation. A count of 0 may be absent."""
         generation = (await self.client.get(*self._locate(target)))['metadata'].get('generation', 0)
 
         def holds() -> bool:
@@ -195,7 +198,7 @@ class Play:
         return self.all(kind, prefix)
 
     async def running(self, number: int, image: str = 'app') -> list[Obj]:
-        """Until so many pods of this image are ready."""
+        """Wait until this many pods of the image are ready, and return them."""
 
         def ready() -> list[Obj]:
             pods = (pod for pod in self.all('Pod') if is_pod_ready(pod) and not deleting(pod))

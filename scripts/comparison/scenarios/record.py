@@ -46,7 +46,7 @@ class Pair(NamedTuple):
 
 
 def record(objects: Iterable[Obj], names: Mapping[str, str]) -> Record:
-    """names: what is to stand for the namespace and for each template hash."""
+    """Mask objects into a record. names: the replacements for the namespace and for each template hash."""
     found: Record = {}
     told: set[tuple[str, str, str]] = set()
     for obj in objects:
@@ -93,7 +93,7 @@ def _text(value: Any) -> str:
 
 
 def pairs(expected: Record, found: Record) -> Iterator[Pair]:
-    """Of one title, equal objects are paired first."""
+    """Pair the objects of two records by title. Within one title, equal objects are paired first."""
     for title in sorted(expected.keys() | found.keys()):
         lonely, others = [], [*found.get(title, ())]
         for obj in expected.get(title, ()):

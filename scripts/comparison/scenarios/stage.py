@@ -32,7 +32,7 @@ class Outcome:
 
 
 async def perform(clients: Sequence[Client], scenarios: Sequence[Scenario]) -> list[Outcome]:
-    """The control planes must be new, and without nodes."""
+    """Play the scenarios on these control planes, which must be new and without nodes."""
     sides, turns = [Side(client) for client in clients], asyncio.Semaphore(AT_ONCE)
 
     async def in_turn(scenario: Scenario) -> Outcome:
@@ -65,7 +65,7 @@ def node_names(prefix: str) -> list[str]:
 
 
 async def add_nodes(side: Side, prefix: str) -> None:
-    """Two nodes in one zone and a third in another."""
+    """Add two nodes in one zone and a third in another."""
     names, nodes = node_names(prefix), side.informers['Node'].store
     for name, zone in zip(names, 'aab', strict=True):
         await side.kubelet.register(name, f'{prefix}-{zone}')
@@ -119,7 +119,7 @@ class _Performance:
 
 
 async def _clear(play: Play) -> None:
-    """Nothing of a scenario that ran alone may take part in the next one."""
+    """Delete what a scenario that ran alone has left, so that it takes no part in the next one."""
     play.kubelet.alive.clear()
     for kind in ('DaemonSet', 'ReplicaSet', 'Node', 'Pod'):
         for obj in play.all(kind):
