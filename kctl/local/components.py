@@ -134,10 +134,7 @@ class Plan:
 
     @cached_property
     def _pki(self) -> Path:
-        """The directory of keys.
-
-        Only a new cluster gets new ones: they would make Secrets unreadable and credentials void.
-        """
+        """The directory of keys. Only a new cluster gets new ones, which would void Secrets and credentials."""
         lay, disk = self._layout, self._env.disk
         lost = [name for name in self._keys if not (disk.exists(lay.pki / name) and disk.read(lay.pki / name))]
         if lost and disk.exists(lay.data / 'cluster.json'):

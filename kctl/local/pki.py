@@ -32,8 +32,7 @@ from kctl.local.layout import ClusterError
 AUTHORITY_YEARS = 10
 LEAF_DAYS = 365
 RENEW_BEFORE_DAYS = 30
-"""A certificate is renewed this many days before it expires, and an authority when a new certificate might outlast
-it."""
+"""A leaf is renewed this many days before it expires, and an authority when a new leaf might outlast it."""
 BACKDATE = timedelta(days=365)
 """Certificates begin this long ago: a clock that was ahead when they were made may be put right."""
 
