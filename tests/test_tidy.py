@@ -60,6 +60,7 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
 PURE = (
     'kstore.raft', 'kstore.mvcc', 'kcore.meta', 'kclient.reflector', 'kcontrol.scheduler.plugins',
     'kapi.registry.strategy', 'kapi.registry.kind', 'kapi.kinds', 'kcore.logql', 'kcore.contracts',
+    'kctl.machines.decision',
 )  # fmt: skip
 IO_MODULES = {'asyncio', 'socket', 'subprocess', 'threading', 'aiohttp', 'selectors', 'ssl'}
 LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}

@@ -182,7 +182,7 @@ def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
     try:
         layout = Layout.parse(data, head['layout'].encode())
         keys = SharedKeys({name: text.encode().decode() for name, text in head['keys'].items()})
-        roster = Roster.model_validate_json(head['roster']) if isinstance(layout, MachineLayout) else None
+        roster = Roster.model_validate_json(head['roster']) if layout.has_peers else None
     except (ValueError, TypeError, LookupError, AttributeError) as e:
         if head.get('kind') == 'volume':
             raise Unreadable('holds one volume and no cluster; `kctl volume restore` reads it') from e
@@ -195,7 +195,7 @@ def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
 def _layout(saved: Layout, here: Layout | None, wishes: Wishes, env: Env) -> Layout:
     """The cluster's settings come from the backup, the machine's name and address from this machine."""
     saved = replace(saved, **{name: getattr(here or Layout(saved.data), name) for name in SCHEDULE})
-    if wishes.nodes and (isinstance(saved, MachineLayout) or not saved.stores):
+    if wishes.nodes and (saved.has_peers or not saved.stores):
         raise ClusterError('--nodes is for a cluster of `kctl cluster up` with the built-in store.')
     if not isinstance(saved, MachineLayout):
         return replace(

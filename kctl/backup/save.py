@@ -14,10 +14,10 @@ from kctl.backup.file import Writer, writing
 from kctl.backup.volumes import TORN, Fleet
 from kctl.errors import Refused, Unreachable
 from kctl.local.components import SECRET_KEYS, TOKEN_KEY
-from kctl.local.layout import ClusterError, Layout, MachineLayout
+from kctl.local.layout import ClusterError, Layout
 from kctl.machines.keys import SharedKeys
 from kctl.machines.members import store_client
-from kctl.machines.plan import ServerPlan
+from kctl.machines.plan import plan_of
 from kctl.machines.roster import Roster
 from kstore.errors import StoreError
 
@@ -37,7 +37,7 @@ class Saved:
 
 def default_name(layout: Layout, env: Env) -> str:
     """The default file name of a backup. It includes the machine's name, because servers may share a directory."""
-    machine = f'-{layout.machine}' if isinstance(layout, MachineLayout) else ''
+    machine = f'-{layout.node_name(1)}' if layout.has_peers else ''
     return f'{layout.context}-{env.clock.wall():%Y%m%d-%H%M%S}{machine}.backup'
 
 
@@ -47,8 +47,8 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
     if lost := [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]:
         raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')
     head = {'layout': env.disk.read(layout.data / 'cluster.json').decode(), 'keys': keys.files}
-    if isinstance(layout, MachineLayout):
-        head['roster'] = Roster.load(layout, env).model_dump_json()
+    if roster := Roster.of(layout, env):
+        head['roster'] = roster.model_dump_json()
     with writing(file, head, passphrase, env) as writer:
         if layout.stores:
             asyncio.run(_save_store(layout, writer, env))
@@ -62,10 +62,7 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
 
 
 async def _save_store(layout: Layout, writer: Writer, env: Env) -> None:
-    members = [layout.address('store', n) for n in range(1, layout.stores + 1)]
-    if isinstance(layout, MachineLayout):
-        members = list(ServerPlan(layout, env).members().values())
-    async with store_client(layout, members, env) as store:
+    async with store_client(layout, plan_of(layout, env).members().values(), env) as store:
         for attempt in range(1, STORE_ATTEMPTS + 1):
             await store.revision()
             writer.begin({'kind': 'store'})

@@ -30,7 +30,6 @@ from kctl.local.layout import (
     STORES_MAX,
     ClusterError,
     Layout,
-    MachineLayout,
     join,
 )
 from kctl.local.stopping import stop_leftovers
@@ -63,13 +62,13 @@ def shape(
     saved: further fields of the layout, which may change at each start; None: not given.
     """
     before = Layout.load(data, env)
-    if isinstance(before, MachineLayout):
-        verb = 'server' if before.is_server else 'agent'
-        raise ClusterError(f'{data} belongs to a cluster of several machines; start it with `kctl {verb}`.')
     if before is None:
         if env.disk.exists(data / 'roster.json'):
-            raise intact.lost_layout(data, 'roster.json')
-        intact.require_new(data, env)
+            raise ClusterError(intact.lost_layout(data, 'roster.json'))
+        if why := intact.obstacle(data, env):
+            raise ClusterError(why)
+    elif before.has_peers:
+        raise ClusterError(f'{data} belongs to a cluster of several machines; start it with `kctl {before.command}`.')
     base = before or Layout(data)
     if machines is not None and base.storage:
         stores = None
@@ -154,7 +153,7 @@ def _port_trouble(layout: Layout, component: Component, address: tuple[str, int]
     if e.errno != errno.EADDRINUSE:
         return f'{component.name} cannot listen on {join(address)}: {e.strerror}.'
     holder = holder_of(address[1])
-    remedy = 'stop that program first' if isinstance(layout, MachineLayout) else 'name other ports with --port-base'
+    remedy = 'stop that program first' if layout.has_peers else 'name other ports with --port-base'
     return f'{component.name} needs {join(address)}, which is taken{holder}; {remedy}.'
 
 
@@ -187,12 +186,3 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
     check_ports(layout, components)
     layout.save(env)
     return components
-
-
-def replan(layout: Layout, env: Env, component: Component) -> Component:
-    """The component as the layout on disk has it now; unchanged where that cannot be read."""
-    try:
-        now = Layout.load(layout.data, env)
-        return Plan(now, env).again(component) if now and component.number <= now.stores else component
-    except (ClusterError, OSError):
-        return component

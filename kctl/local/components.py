@@ -23,7 +23,7 @@ from kcore.env import Env
 from kcore.network.tls import Identity
 from kctl.local import intact
 from kctl.local.images import node_flags
-from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, Role, join
+from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, Role, join
 from kctl.local.pki import RENEW_BEFORE_DAYS, Authority, Leaf, kubeconfig
 
 SYSTEM_MASTERS = 'system:masters'
@@ -99,7 +99,7 @@ def everyone(layout: Layout) -> list[Component]:
         ('manager', layout.managers),
         ('node', layout.nodes),
         ('simulator', layout.simulators),
-        ('coordinator', int(isinstance(layout, MachineLayout))),
+        ('coordinator', int(layout.has_peers)),
     )
     return [Component(name_of(role, n), role, n, ()) for role, count in shape for n in range(1, count + 1)]
 
@@ -140,7 +140,7 @@ class Plan:
         if lost and disk.exists(lay.data / 'cluster.json'):
             raise ClusterError(
                 f'{lay.pki} has lost {", ".join(lost)}; put the files back'
-                f'{" or copy them from another server" * isinstance(lay, MachineLayout)}, or {intact.RESTORE}.'
+                f'{" or copy them from another server" * lay.has_peers}, or {intact.RESTORE}.'
             )
         return lay.pki
 
@@ -265,7 +265,7 @@ class Plan:
     def _store_flags(self, n: int) -> dict[str, str]:
         lay = self._layout
         certificate, key = self._store_authority.ensure(self._store(n))
-        peers = (f'{lay.member(i)}={join(lay.address("store", i))}' for i in range(1, lay.stores + 1))
+        peers = (f'{member}={join(address)}' for member, address in self.members().items())
         replacement = {} if lay.member(n) == n else {'join': ''}
         return {
             'id': str(lay.member(n)),
@@ -281,10 +281,14 @@ class Plan:
             **({'existing': ''} if intact.has_served(lay, n, self._env) else {}),
         }
 
+    def members(self) -> dict[int, tuple[str, int]]:
+        """The address of each member of the built-in store, by its Raft id."""
+        lay = self._layout
+        return {lay.member(n): lay.address('store', n) for n in range(1, lay.stores + 1)}
+
     def store_url(self) -> str:
         """The storage URL of the built-in store."""
-        lay = self._layout
-        members = (join(lay.address('store', i)) for i in range(1, lay.stores + 1))
+        members = map(join, self.members().values())
         store_certificate, store_key = self._store_authority.ensure(STORE_CLIENT)
         credentials = {'ca': self._store_authority.file, 'cert': store_certificate, 'key': store_key}
         return f'kstore://{",".join(members)}?{urlencode(credentials)}'

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from kcore.env import Disk, Env
-from kctl.local.layout import ClusterError, Layout, MachineLayout
+from kctl.local.layout import ClusterError, Layout
 
 RESTORE = 'restore a backup with `kctl restore FILE --force`, which loses the writes after it'
 REMAINS = (
@@ -26,20 +26,21 @@ def remains(data: Path) -> str:
     return next((path.relative_to(data).parts[0] for path in found), '')
 
 
-def lost_layout(data: Path, sign: str) -> ClusterError:
-    return ClusterError(
+def lost_layout(data: Path, sign: str) -> str:
+    return (
         f'{data} has {sign}, but no cluster.json that names the current store; '
         f'put that file back, or {RESTORE}. For a new cluster, name another --data-dir.'
     )
 
 
-def require_new(data: Path, env: Env) -> None:
-    """Raise ClusterError unless a directory without cluster.json is really new."""
+def obstacle(data: Path, env: Env) -> str:
+    """Why no new cluster may be made in a directory without cluster.json; empty if one may."""
     if sign := remains(data):
-        raise lost_layout(data, sign)
+        return lost_layout(data, sign)
     layout = Layout(data)
     if env.disk.exists(layout.kubeconfig) and not env.disk.exists(layout.pki):
-        raise ClusterError(f'a new cluster would overwrite {layout.kubeconfig}; move it, or name another --data-dir.')
+        return f'a new cluster would overwrite {layout.kubeconfig}; move it, or name another --data-dir.'
+    return ''
 
 
 def _marker(layout: Layout, member: int) -> Path:
@@ -81,6 +82,6 @@ def require_majority(layout: Layout, env: Env) -> None:
 
 def remedy(layout: Layout, n: int) -> str:
     """The advice for a store member whose data are damaged."""
-    if layout.stores == 1 and not isinstance(layout, MachineLayout):
+    if layout.stores == 1 and not layout.has_peers:
         return f'To repair it, {RESTORE}'
     return f'Run `kctl cluster replace store-{n}` while a majority of the members works; otherwise {RESTORE}'

@@ -11,19 +11,17 @@ import os
 import select
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 
 from kcore.env import Env
 from kctl.local import claims, clusters, places
-from kctl.local.backups.schedule import Scheduler
-from kctl.local.cluster import prepare, replan
+from kctl.local.cluster import prepare
 from kctl.local.clusters import SUPERVISOR
-from kctl.local.components import Component, Plan
+from kctl.local.components import Component
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
 from kctl.local.processes import call_oneself, redirect
-from kctl.local.supervisor import Report, Supervisor
-from kctl.local.upkeep import Upkeep
+from kctl.local.supervisor import Supervisor
+from kctl.local.upkeep import LocalUpkeep, Report
 from knode.node.linux.host import close_all_but
 
 KEPT = b'.'
@@ -47,22 +45,10 @@ def _supervise(
     claimed: Callable[[], object], ties: Mapping[int, Callable[[], str]] | None = None, machine: int | None = None,
 ) -> None:  # fmt: skip
     """Run the supervisor. claimed: called when other processes can see that the cluster runs."""
-
-    def cleanup(nodes: list[str]) -> None:
-        from kctl.local.pods import stop_pods  # noqa: PLC0415 — the store and the API server start without the agent
-
-        stop_pods(upkeep.place(), nodes, env)
-
     with claims.held(layout, env) as claim, clusters.post(layout, name, env):
         claimed()
-        upkeep, backups = Upkeep(layout, env), Scheduler(layout, env, report)
-        Supervisor(
-            layout, list(components), env, report,
-            cleanup=cleanup, replan=partial(replan, layout, env),
-            upkeep=lambda: upkeep.look() or (backups.tick() if machine in (None, 1) else ''),
-            place=upkeep.place, ties=dict(ties or {}), kept=(claim,),
-            planned=lambda: Plan(Layout.load(layout.data, env) or layout, env).components(machine),
-        ).run()  # fmt: skip
+        upkeep = LocalUpkeep(layout, env, report, machine)
+        Supervisor(layout, list(components), env, report, upkeep, ties=dict(ties or {}), kept=(claim,)).run()
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ import re
 from dataclasses import MISSING, asdict, dataclass, fields, replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Any, ClassVar, Literal, Self
 
 import orjson
 
@@ -107,6 +107,18 @@ class Layout:
     backup_command: str = ''
     without: tuple[str, ...] = ()
     """The OPTIONAL parts that the managers do not run, because the user runs others."""
+
+    has_peers: ClassVar[bool] = False
+    """Whether the cluster may have other machines. They share its roster, its ports and its keys."""
+
+    @property
+    def command(self) -> str:
+        """The `kctl` command that starts it."""
+        return 'cluster up'
+
+    @property
+    def is_server(self) -> bool:
+        return self.apis > 0
 
     @property
     def simulators(self) -> int:
@@ -290,9 +302,11 @@ class MachineLayout(Layout):
     disable_agent: bool = False
     """Its node takes no pods. The node agent still runs, because API server and ingress reach pods through it."""
 
+    has_peers: ClassVar[bool] = True
+
     @property
-    def is_server(self) -> bool:
-        return self.apis > 0
+    def command(self) -> str:
+        return 'server' if self.is_server else 'agent'
 
     @property
     def node_taints(self) -> tuple[str, ...]:

@@ -17,7 +17,6 @@ import signal
 import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from kcore.backoff import Backoff
 from kcore.env import Env
@@ -28,6 +27,7 @@ from kctl.local.layout import Layout, Role
 from kctl.local.logs import last_error
 from kctl.local.processes import call_oneself, die_with_parent, identity
 from kctl.local.stopping import STOP_GRACE_S
+from kctl.local.upkeep import Report, Upkeep
 from kctl.local.warm import Warm, shared
 from knode.node.linux.host import watch_removals
 
@@ -39,8 +39,6 @@ MANAGERS_WAIT_S = 5.0
 """Managers start when the API servers and the nodes are ready, or after this time.
 
 Without an API server they would fail and back off, and their seventy TLS handshakes would delay the nodes."""
-Report = Callable[[str, str, str], None]
-"""Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
 
 
 @dataclass(slots=True)
@@ -61,20 +59,12 @@ class Supervisor:
     components: list[Component]
     env: Env
     report: Report
-    cleanup: Callable[[list[str]], object] = lambda nodes: None
-    """Called with the names of the nodes once their agents have stopped for good: ends the pods that outlive them."""
-    replan: Callable[[Component], Component] = lambda component: component
-    """Called before a restart: a component's flags follow from the layout, which may have changed."""
-    upkeep: Callable[[], str] = lambda: ''
-    """Called every UPKEEP_S and when something in the data directory is deleted: why the cluster has to end, if so."""
-    place: Callable[[], Path] = Path
-    """Where the data directory is now."""
+    upkeep: Upkeep
+    """It looks every UPKEEP_S, and when a file of the data directory is deleted."""
     ties: dict[int, Callable[[], str]] = field(default_factory=dict)
-    """Descriptors that become readable once, each with a callback that then answers like `upkeep`."""
+    """Descriptors that become readable once; the function then returns why the cluster must end, if it must."""
     kept: tuple[int, ...] = ()
     """Descriptors that the components inherit: they live as long as the last of them."""
-    planned: Callable[[], list[Component]] = list
-    """Called after a `pause`: the components of the layout that is saved now."""
     _warm: Warm = field(default_factory=Warm)
     _paused: bool = False
     _children: dict[str, Child] = field(default_factory=dict)
@@ -93,7 +83,7 @@ class Supervisor:
                 self._wait(pause.POLL_S if self._paused else self._pause())
                 self._follow_pause()
                 self._restart_due()
-                self._end_for(self.upkeep())
+                self._end_for(self.upkeep.look())
             self._stop_all()
 
     def _end_for(self, reason: str) -> None:
@@ -119,7 +109,7 @@ class Supervisor:
                 return
             self._wait(min(left, self._pause()))
             self._restart_due()
-            self._end_for(self.upkeep())
+            self._end_for(self.upkeep.look())
 
     def _add(self, component: Component) -> None:
         self._start(self._enlist(component))
@@ -243,7 +233,7 @@ class Supervisor:
         now = self.env.clock.monotonic()
         for child in self._children.values():
             if not self._stopping and child.restart_at is not None and child.restart_at <= now:
-                child.component = self.replan(child.component)
+                child.component = self.upkeep.replan(child.component)
                 self._start(child)
 
     def _follow_pause(self) -> None:
@@ -251,8 +241,8 @@ class Supervisor:
         if self._paused:
             for role in pause.ROLES:
                 self._dismiss(role)
-        elif was and not self._stopping and not self.upkeep():
-            planned = self.planned()
+        elif was and not self._stopping and not self.upkeep.look():
+            planned = self.upkeep.components()
             if not any(component.role == 'store' for component in planned):
                 self._dismiss('store')
             for component in planned:
@@ -277,12 +267,12 @@ class Supervisor:
             self._wait(None)
 
     def _stop_all(self) -> None:
-        orderly = self.place().exists()  # else nothing is left that could be saved
+        orderly = self.upkeep.place().exists()  # else nothing is left that could be saved
         for role in STOP_ORDER:
             group = [c for c in self._children.values() if c.component.role == role]
             self._stop(group, role, orderly=orderly)
             if role == 'node' and group:
-                self.cleanup([child.component.name for child in group])
+                self.upkeep.stop_pods([child.component.name for child in group])
 
     def _signal(self, children: list[Child], number: signal.Signals) -> None:
         for child in children:

@@ -1,30 +1,54 @@
-"""Periodic maintenance of a running cluster: check its directory and renew its certificates."""
+"""What a supervisor asks of its data directory: the components to run, and whether the cluster can go on."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+from abc import ABC, abstractmethod
+from collections.abc import Callable
 from pathlib import Path
 
 from kcore.env import Env
-from kctl.local.components import Plan
+from kctl.local.backups.schedule import Scheduler
+from kctl.local.components import Component, Plan
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
 
+Report = Callable[[str, str, str], None]
+"""Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
 
-class Directory:
-    """A data directory that may be moved or deleted."""
+
+class Upkeep(ABC):
+    """The directory may be moved or deleted while the cluster runs. A machine has `kctl.machines.upkeep`."""
 
     def __init__(self, layout: Layout, env: Env) -> None:
         self._layout, self._env = layout, env
         self._directory = os.open(layout.data, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
 
+    @abstractmethod
+    def components(self) -> list[Component]:
+        """The components of the layout that is saved now."""
+
+    @abstractmethod
+    def replan(self, component: Component) -> Component:
+        """The component with the flags for its next start. It keeps its flags if the layout cannot be read."""
+
+    @abstractmethod
+    def look(self) -> str:
+        """Do the periodic work. Returns why the cluster must end; empty if it can go on."""
+
+    def stop_pods(self, nodes: list[str]) -> None:
+        """End the pods that have outlived the agents of these nodes."""
+        from kctl.local.pods import stop_pods  # noqa: PLC0415 — the store and the API server start without the agent
+
+        stop_pods(self.place(), nodes, self._env)
+
     def place(self) -> Path:
         """Where the data directory is now."""
         return Path(os.readlink(f'/proc/self/fd/{self._directory}'))
 
-    def loss(self) -> str:
-        """Whether the directory was moved or deleted, as a sentence; empty if it is still in place."""
+    def _loss(self) -> str:
+        """How the data directory was lost; empty if it is in its place."""
         if self._env.disk.exists(self._layout.data / 'cluster.json'):
             return ''
         if (place := self.place()) == self._layout.data:
@@ -32,18 +56,34 @@ class Directory:
         return f'{self._layout.data} has been ' + (f'moved to {place}' if place.exists() else 'deleted')
 
 
-class Upkeep(Directory):
-    def __init__(self, layout: Layout, env: Env) -> None:
+class LocalUpkeep(Upkeep):
+    def __init__(self, layout: Layout, env: Env, report: Report, machine: int | None = None) -> None:
+        """machine: the number that `kctl cluster server` was given."""
         super().__init__(layout, env)
+        self._machine = machine
         self._begin, self._end = Plan(layout, env).fresh()
+        self._backups = Scheduler(layout, env, report)
+
+    def _plan(self) -> Plan:
+        return Plan(Layout.load(self._layout.data, self._env) or self._layout, self._env)
+
+    def components(self) -> list[Component]:
+        return self._plan().components(self._machine)
+
+    def replan(self, component: Component) -> Component:
+        try:
+            now = Layout.load(self._layout.data, self._env)
+            return Plan(now, self._env).again(component) if now and component.number <= now.stores else component
+        except (ClusterError, OSError):
+            return component
 
     def look(self) -> str:
-        """Renew certificates that are due. Returns why the cluster cannot go on; empty: it can."""
-        if loss := self.loss():
+        """Renews the certificates and starts the backups that are due."""
+        if loss := self._loss():
             return loss
         if not self._begin <= self._env.clock.wall() < self._end:
             with contextlib.suppress(BlockingIOError, ClusterError), exclusive(self._layout, self._env, wait=False):
-                plan = Plan(Layout.load(self._layout.data, self._env) or self._layout, self._env)
+                plan = self._plan()
                 plan.prepare()
                 self._begin, self._end = plan.fresh()
-        return ''
+        return self._backups.tick() if self._machine in (None, 1) else ''

@@ -34,8 +34,6 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
         raise ClusterError(
             f'that cluster has --machine-programs {roster.machine_programs}; join it without the option.'
         )
-    if isinstance(base, MachineLayout):  # it may come from another cluster
-        base = replace(base, storage='', network='')
     async with Client(found.access, env, user_agent='kctl/join') as client:
         shared = await _shared_keys(client, found, roster) if server else None
         if shared is not None:

@@ -11,37 +11,50 @@ from pathlib import Path
 
 from kcore.env import Env
 from kctl.local import claims, clusters, configfile, hints, intact
-from kctl.local.backups.schedule import Scheduler
 from kctl.local.cluster import check_storage
 from kctl.local.clusters import SUPERVISOR
-from kctl.local.components import Component, everyone
+from kctl.local.components import everyone
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.local.lock import exclusive
 from kctl.local.pods import stop_pods
 from kctl.local.stopping import stop_leftovers
-from kctl.local.upkeep import Directory
 from kctl.machines import founding, greeting, joining, members, programs, retirement, split
 from kctl.machines.coordinator import listen
+from kctl.machines.decision import (
+    Asked,
+    AskServers,
+    Create,
+    Found,
+    Heard,
+    Join,
+    LocalCluster,
+    Machine,
+    NoLayout,
+    Recover,
+    Refuse,
+    Restart,
+    StayRetired,
+    TakeOver,
+    decide,
+)
 from kctl.machines.greeting import say
 from kctl.machines.plan import credentials, load_machine, plan_of
 from kctl.machines.roster import FILE as ROSTER_FILE
 from kctl.machines.roster import Roster, survey
 from kctl.machines.settings import Options, check_addresses, how_to_move, own_addresses, source_address
 from kctl.machines.supervisor import LISTENER_VARIABLE, MachineSupervisor
+from kctl.machines.upkeep import MachineUpkeep
 from knode.agent.discovery import Invitation, JoinError, authority_of, cluster_info, discover, fingerprints
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Start:
+class Start(Asked):
     """A command line of `kctl server` or `kctl agent`."""
 
     data: Path
-    server: bool
     options: Options
-    urls: tuple[str, ...] = ()
     token: Callable[[], str] = str
     """Called only if the machine has to join."""
-    recover: bool = False
 
 
 def run(start: Start, env: Env) -> None:
@@ -82,61 +95,56 @@ def require_stopped(data: Path, env: Env) -> None:
     stop_leftovers(layout, (c.name for c in everyone(layout)), env)
 
 
-def _prepare(start: Start, env: Env) -> MachineLayout:
-    saved = Layout.load(start.data, env)
-    if isinstance(saved, MachineLayout):
-        return asyncio.run(_restart(saved, start, env))
-    if start.recover:
-        raise ClusterError(f'there is no server to recover in {start.data}; `kctl restore` reads a backup.')
-    if saved is None:
-        if start.urls:
-            return asyncio.run(_join_anew(Layout(start.data), start, env))
-        intact.require_new(start.data, env)
-        return founding.new_cluster(start.data, start.options, env)
-    if start.urls:
-        raise ClusterError(f'{start.data} holds a cluster of its own; name another --data-dir.')
-    stop_pods(saved.data, (c.name for c in everyone(saved) if c.role == 'node'), env)
-    layout = asyncio.run(founding.take_over(saved, start.options, env))
-    say(f'✓ took over the cluster in {saved.data}; its pods and volumes are now on the node {layout.machine}')
-    return layout
+def _look(data: Path, env: Env, heard: Heard | None) -> Found:
+    """Raises ClusterError if cluster.json is damaged."""
+    match Layout.load(data, env):
+        case MachineLayout() as layout:
+            certified = layout.is_server or credentials(layout, env).good()
+            return Machine(
+                layout, retirement.reason(layout, env), None if certified else env.clock.wall().date(), heard
+            )
+        case Layout() as layout:
+            return LocalCluster(layout)
+    was_machine = bool(intact.remains(data)) and env.disk.exists(data / ROSTER_FILE)
+    return NoLayout(Layout(data), intact.obstacle(data, env), was_machine)
 
 
-async def _join_anew(base: Layout, start: Start, env: Env) -> MachineLayout:
-    """A machine that has lost its cluster.json may join the cluster again that its roster describes."""
-    if intact.remains(base.data) and env.disk.exists(base.data / ROSTER_FILE):
-        await _check_authority(base, Roster.load(base, env), start.urls, env)
-    else:
-        intact.require_new(base.data, env)
-    return await _join(base, start, env)
+def _prepare(start: Start, env: Env, heard: Heard | None = None) -> MachineLayout:
+    """Carry out the decision. Each branch saves the layout last, so an interrupted start can be repeated."""
+    match decide(_look(start.data, env, heard), start):
+        case Create():
+            return founding.new_cluster(start.data, start.options, env)
+        case Join() as join:
+            return asyncio.run(_join(join, start, env))
+        case TakeOver(old):
+            stop_pods(old.data, (c.name for c in everyone(old) if c.role == 'node'), env)
+            layout = asyncio.run(founding.take_over(old, start.options, env))
+            say(f'✓ took over the cluster in {old.data}; its pods and volumes are now on the node {layout.machine}')
+            return layout
+        case Recover(old):
+            layout = asyncio.run(founding.recover(old, start.options, env))
+            say(f'✓ this is the only server now; the store as it was is kept in {old.store_data(1)}')
+            return layout
+        case AskServers(layout):
+            return _prepare(start, env, asyncio.run(_refresh(layout, start.urls, env)))
+        case Restart(layout, answers):
+            return asyncio.run(_restart(layout, answers, start, env))
+        case StayRetired(layout):
+            raise retirement.Retired(retirement.finish(layout, env))
+        case Refuse(why):
+            raise ClusterError(why)
 
 
-async def _join(base: Layout, start: Start, env: Env) -> MachineLayout:
+async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
+    if join.only_its_own:
+        await _check_authority(join.defaults, Roster.load(join.defaults, env), start.urls, env)
     found = await discover(Invitation(start.urls, start.token()), env)
-    layout = await joining.join(base, start.options, found, env, server=start.server)
+    layout = await joining.join(join.defaults, start.options, found, env, server=start.server)
     say(f'✓ joined the cluster at {start.urls[0]}')
     return layout
 
 
-async def _restart(layout: MachineLayout, start: Start, env: Env) -> MachineLayout:
-    if retirement.reason(layout, env) != retirement.REMOVED:
-        if layout.is_server != start.server and not retirement.reason(layout, env):
-            verb = 'server' if layout.is_server else 'agent'
-            raise ClusterError(f'{layout.data} belongs to `kctl {verb}`; use that, or name another --data-dir.')
-        if start.recover:
-            recovered = await founding.recover(layout, start.options, env)
-            say(f'✓ this is the only server now; the store as it was is kept in {layout.store_data(1)}')
-            return recovered
-    heard = Heard() if retirement.reason(layout, env) else await _refresh(layout, start.urls, env)
-    expired = not layout.is_server and not credentials(layout, env).good()
-    if start.urls and (expired or heard.changes_sides or retirement.reason(layout, env)):
-        return await _join(layout, start, env)
-    if retirement.reason(layout, env):
-        raise retirement.Retired(retirement.finish(layout, env))
-    if expired:
-        raise ClusterError(
-            f'the certificates in {layout.pki} are missing, or have expired by the clock of this machine '
-            f'({env.clock.wall():%Y-%m-%d}); give --server and a token to get new ones.'
-        )
+async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) -> MachineLayout:
     roster = Roster.load(layout, env)
     storage, layout = layout.storage, _updated(layout, start.options, heard)
     if layout.storage != storage:  # otherwise a server also starts while etcd is down
@@ -149,16 +157,6 @@ async def _restart(layout: MachineLayout, start: Start, env: Env) -> MachineLayo
     layout = programs.at_start(layout, roster, env, given=start.options.machine_programs is not None)
     layout.save(env)
     return layout
-
-
-@dataclass(frozen=True, slots=True)
-class Heard:
-    """From the servers, at a start."""
-
-    server: tuple[str, int] | None = None
-    """One that has answered."""
-    changes_sides: bool = False
-    """This server was told to join a cluster that has split from its own."""
 
 
 def _updated(saved: MachineLayout, options: Options, heard: Heard) -> MachineLayout:
@@ -213,36 +211,7 @@ async def _check_authority(layout: Layout, known: Roster, urls: tuple[str, ...],
 
 
 def _supervise(layout: MachineLayout, listener: int, env: Env, *, named: tuple[str, ...], resumed: bool) -> None:
-    def components() -> list[Component]:
-        planned = plan_of(load_machine(layout.data, env), env).components()
-        more = f'--listener={listener}', f'--named={",".join(named)}'
-        return [replace(c, flags=(*c.flags, *more)) if c.role == 'coordinator' else c for c in planned]
-
-    def replan(component: Component) -> Component:
-        """The members of the store and the cluster's settings change while a machine runs."""
-        try:
-            if component.role in ('store', 'api', 'node'):
-                return next(c for c in components() if c.name == component.name)
-        except (ClusterError, OSError) as e:
-            say(f'! {component.name} keeps its flags: {e}')
-        return component
-
-    def report(what: str, component: str, detail: str) -> None:
-        if what not in ('started', 'ready', 'stopped') and not retirement.reason(layout, env):
-            say(f'! {component} {what}: {detail}')
-
-    directory, backups, rivals = Directory(layout, env), Scheduler(layout, env, report), set[str]()
-
-    def upkeep() -> str:
-        nonlocal rivals
-        before, rivals = rivals, split.load(layout, env)
-        for name in sorted(rivals - before):
-            say(f'! {split.alarm(name)}')
-        return directory.loss() or retirement.reason(layout, env) or backups.tick()
-
+    upkeep = MachineUpkeep(layout, env, listener=listener, named=named)
     MachineSupervisor(
-        layout, components(), env, report,
-        cleanup=lambda nodes: stop_pods(directory.place(), nodes, env), replan=replan, place=directory.place,
-        upkeep=upkeep,
-        kept=(listener,), listener=listener, resumed=resumed, planned=components,
-    ).run()  # fmt: skip
+        layout, upkeep.components(), env, upkeep.report, upkeep, kept=(listener,), listener=listener, resumed=resumed
+    ).run()

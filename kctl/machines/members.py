@@ -33,7 +33,7 @@ def store_client(
 ) -> StoreClient:
     """A server that was recovered by itself has the same keys and address, but is refused as another cluster."""
     tls = Plan(layout, env).store_identity().client
-    cluster = Roster.load(layout, env).cluster if isinstance(layout, MachineLayout) else ''
+    cluster = roster.cluster if (roster := Roster.of(layout, env)) else ''
     return StoreClient(list(addresses), env, tls=tls, deadline_s=deadline_s, cluster=cluster)
 
 

@@ -1,6 +1,9 @@
-"""`kctl cluster status`, `kill` and `replace` in the directory of a machine."""
+"""The form of `kctl.local.operations.Operations` for one machine of a cluster of several."""
 
 from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
 
 from kcore.env import Env
 from kctl.local import clusters, status
@@ -8,13 +11,42 @@ from kctl.local.components import everyone
 from kctl.local.layout import ClusterError, MachineLayout
 from kctl.local.lock import exclusive
 from kctl.local.repair import CATCH_UP_TIMEOUT_S, restart
-from kctl.machines import members, overview, report
-from kctl.machines.plan import api_client, require_server
+from kctl.machines import members, overview, report, rotation, upgrade
+from kctl.machines.plan import api_client, plan_of, require_server
 from kctl.machines.roster import change
 from kctl.printers import aligned
 
 
-async def show(layout: MachineLayout, env: Env) -> None:
+@dataclass(frozen=True, slots=True)
+class MachineOperations:
+    layout: MachineLayout
+    env: Env
+
+    def show_status(self) -> None:
+        asyncio.run(_show(self.layout, self.env))
+
+    def kill(self, who: str, signal: str) -> str:
+        return asyncio.run(_kill(self.layout, who, signal, self.env))
+
+    def replace_member(self, who: str) -> str:
+        return asyncio.run(_replace_member(self.layout, who, self.env))
+
+    def rotate(self, *, authorities: bool, forget_old: bool) -> None:
+        require_server(self.layout)
+        asyncio.run(rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old))
+
+    def upgrade(self, *, check: bool, force: bool) -> None:
+        if check:
+            asyncio.run(upgrade.check(self.layout, self.env))
+        else:
+            upgrade.upgrade(self.layout, self.env, force=force)
+
+    def personal_kubeconfig(self, user: str) -> bytes:
+        require_server(self.layout)
+        return plan_of(self.layout, self.env).personal_kubeconfig(user)
+
+
+async def _show(layout: MachineLayout, env: Env) -> None:
     print(aligned([status.COLUMNS, *(status.row(layout, component, env) for component in everyone(layout))]))
     status.show_damage(layout, env)
     print(f'\nThese are the components of {layout.machine}; their logs are in {layout.data / "logs"}')
@@ -26,7 +58,7 @@ async def show(layout: MachineLayout, env: Env) -> None:
         await status.show_etcd(layout, env)
 
 
-async def kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:
+async def _kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:
     """who: a leader, a component of this machine, or SERVER/COMPONENT. Raises ClusterError."""
     machine, component = await _target(layout, who, env)
     if machine == layout.machine:
@@ -56,7 +88,7 @@ async def _target(layout: MachineLayout, who: str, env: Env) -> tuple[str, str]:
     return leader, component
 
 
-async def replace_member(layout: MachineLayout, who: str, env: Env) -> str:
+async def _replace_member(layout: MachineLayout, who: str, env: Env) -> str:
     """Raises ClusterError."""
     if who not in ('store-1', layout.machine) or not layout.stores:
         raise ClusterError('run `kctl cluster replace store-1` on the server whose store member is damaged.')

@@ -47,11 +47,13 @@ def load_machine(data: Path, env: Env) -> MachineLayout:
 
 
 def require_server(layout: Layout) -> None:
-    if isinstance(layout, MachineLayout) and not layout.is_server:
-        raise ClusterError(f'{layout.machine} is an agent; run this command on a server.')
+    if not layout.is_server:
+        raise ClusterError(f'{layout.node_name(1)} is an agent; run this command on a server.')
 
 
-def plan_of(layout: MachineLayout, env: Env) -> Plan:
+def plan_of(layout: Layout, env: Env) -> Plan:
+    if not layout.has_peers:
+        return Plan(layout, env)
     return (ServerPlan if layout.is_server else AgentPlan)(layout, env)
 
 
@@ -108,7 +110,6 @@ class ServerPlan(_MachinePlan):
         return roster
 
     def members(self) -> dict[int, tuple[str, int]]:
-        """Of the store."""
         return {server.member: self._roster.store(server) for server in self._roster.servers.values()}
 
     def _admin_urls(self) -> list[str]:
@@ -118,17 +119,13 @@ class ServerPlan(_MachinePlan):
         return self._roster.urls()
 
     def _store_flags(self, n: int) -> dict[str, str]:
-        flags = super()._store_flags(n) | {
-            'peers': ','.join(f'{member}={join(address)}' for member, address in self.members().items()),
-            'cluster': self._roster.cluster,
-        }
+        flags = super()._store_flags(n) | {'cluster': self._roster.cluster}
         if len(self.members()) == 1:
             del flags['join']
         return flags
 
     def store_url(self) -> str:
-        members, query = ','.join(map(join, self.members().values())), super().store_url().partition('?')[2]
-        return f'kstore://{members}?{query}&discover=true&cluster={self._roster.cluster}'
+        return f'{super().store_url()}&discover=true&cluster={self._roster.cluster}'
 
     def _api_flags(self, n: int) -> dict[str, str]:
         return super()._api_flags(n) | {'keep-stored-templates': ''}

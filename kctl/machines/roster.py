@@ -99,6 +99,11 @@ class Roster(BaseModel, extra='allow'):
                 'If this is its only server, `kctl server --recover` writes a new one.'
             ) from e
 
+    @staticmethod
+    def of(layout: Layout, env: Env) -> Roster | None:
+        """A local cluster has none. Raises ClusterError."""
+        return Roster.load(layout, env) if layout.has_peers else None
+
 
 def verified(data: Mapping[str, str], authority: str) -> Roster | None:
     """The roster in the data of cluster-info, if that authority signed it."""

@@ -52,7 +52,7 @@ WantedBy={target}
 
 def command(layout: MachineLayout) -> list[str]:
     """Starts the machine with this installation. `-P` keeps a checkout in the working directory from replacing it."""
-    return [sys.executable, '-P', '-m', 'kctl', 'server' if layout.is_server else 'agent', f'--data-dir={layout.data}']
+    return [sys.executable, '-P', '-m', 'kctl', layout.command, f'--data-dir={layout.data}']
 
 
 def _quoted(text: str) -> str:

@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 from kapi.storage.kstore import KstoreStorage
 from kcore.env import Env
 from kctl.local.cluster import check_ports
-from kctl.local.components import Plan, everyone
-from kctl.local.layout import Layout, MachineLayout
+from kctl.local.components import everyone
+from kctl.local.layout import Layout
 from kctl.machines.founding import running_store
-from kctl.machines.plan import ServerPlan
+from kctl.machines.plan import plan_of
 from kstore.ops import backup
 
 DEADLINE_S = 20
@@ -23,7 +23,7 @@ DEADLINE_S = 20
 @contextlib.asynccontextmanager
 async def opened(layout: Layout, env: Env, *, running: bool) -> AsyncIterator[KstoreStorage]:
     """Open the built-in store. Members that are not running are run in this process."""
-    plan = ServerPlan(layout, env) if isinstance(layout, MachineLayout) else Plan(layout, env)
+    plan = plan_of(layout, env)
     async with contextlib.AsyncExitStack() as stack:
         if not running:
             check_ports(layout, (c for c in everyone(layout) if c.role == 'store'))

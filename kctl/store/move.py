@@ -24,7 +24,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES
 from kctl.local import clusters, external_store, pause
 from kctl.local.external_store import shown
-from kctl.local.layout import ClusterError, Layout, MachineLayout, join
+from kctl.local.layout import ClusterError, Layout, join
 from kctl.local.waiting import START_TIMEOUT_S
 from kctl.machines.launch import require_stopped
 from kctl.machines.members import new_id
@@ -37,12 +37,12 @@ def destination(old: Layout, url: str, env: Env) -> Layout:
     """The layout after a move to `url`, which is empty for the built-in store. Raises ClusterError."""
     if old.storage and not old.storage.startswith(external_store.SCHEME):
         raise ClusterError(f'only the built-in store and etcd can be moved, not {shown(old.storage)}.')
-    if isinstance(old, MachineLayout) and (others := Roster.load(old, env).servers.keys() - {old.machine}):
+    if (roster := Roster.of(old, env)) and (others := roster.servers.keys() - {old.node_name(1)}):
         raise ClusterError(
             f'a move needs a cluster with one server; remove {", ".join(sorted(others))} with `kctl machines remove`, '
             'and join again after the move.'
         )
-    stores = 0 if url else 1 if isinstance(old, MachineLayout) else Layout(old.data).stores
+    stores = 0 if url else 1 if old.has_peers else Layout(old.data).stores
     return replace(old, storage=url, stores=stores, members=tuple(new_id(env) for _ in range(stores)))
 
 

@@ -20,7 +20,7 @@ from kcore.env import Env
 from kctl.api.jointokens import ROSTER_ENTRY
 from kctl.errors import CliError
 from kctl.local.images import image_options, node_flags, parse_sources
-from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout, MachineLayout
+from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout
 from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand, secret_from
 
@@ -77,7 +77,7 @@ def command(
 
     env, urls = Env.real(), tuple(url(s) for s in servers.split(',') if s)
     secret = cache(lambda: join_token(token, token_file, env))
-    if not isinstance(Layout.load(data_dir, env), MachineLayout):
+    if not (Layout.load(data_dir, env) or Layout(data_dir)).has_peers:
         if not urls:
             raise click.UsageError("Missing option '--server'.")
         joined = Credentials(env, data_dir, '', '').good() and not env.disk.exists(data_dir / 'roster.json')

@@ -12,7 +12,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.layout import NODES_MAX, ClusterError, Layout, MachineLayout
+from kctl.local.layout import NODES_MAX, ClusterError, Layout
 from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, data_dir_option, loaded, one_line_errors
 from kctl.verbs.lib.machines import machine_in, require_usable
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
@@ -35,7 +35,7 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
 
     env = Env.real()
     layout = loaded(data_dir, env)
-    if isinstance(layout, MachineLayout):
+    if layout.has_peers:
         layout = machine_in(data_dir, env, server=True)
     path = Path(file, default_name(layout, env)) if Path(file).is_dir() else Path(file)
     saved = save(layout, path, passphrase(passphrase_file, env, new=True), env, volumes=volumes)
@@ -93,8 +93,7 @@ def restore(
             raise ClusterError(f'{data} holds a cluster; add --force to replace it, or name another --data-dir.')
         configfile.export(data, env)  # it may name the directory of volumes
         done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, wishes, env))
-    verb = 'server' if isinstance(done.layout, MachineLayout) else 'cluster up'
-    start = f'Start it with: kctl {verb} --data-dir {shlex.quote(str(data_dir))}'
+    start = f'Start it with: kctl {done.layout.command} --data-dir {shlex.quote(str(data_dir))}'
     return print(*done.notes, f'The cluster is restored, with {_counted(len(done.volumes))}. {start}', sep='\n')
 
 

@@ -13,10 +13,10 @@ from kcore import imports
 from kcore.env import Env
 from kctl.local.backups import options as backups
 from kctl.local.images import image_options
-from kctl.local.layout import ClusterError, Layout, MachineLayout
+from kctl.local.layout import ClusterError, Layout
 from kctl.verbs import cluster_end, cluster_run, volume
 from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, Verbs, configurable, loaded, one_line_errors, programs_option
-from kctl.verbs.lib.machines import machine_in
+from kctl.verbs.lib.machines import operations_in
 
 
 @click.group('cluster', cls=Verbs)
@@ -133,16 +133,7 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
     if user is not None:
         if merge or len(user.encode()) > 64:  # the limit of a common name; RFC 5280, appendix A
             raise click.UsageError('--user takes a name of at most 64 bytes, and excludes --merge')
-        with imports.quickly():
-            from kctl.local.components import Plan  # noqa: PLC0415
-            from kctl.machines.plan import plan_of  # noqa: PLC0415
-
-        plan = (
-            plan_of(machine_in(data_dir, env, server=True), env)
-            if isinstance(layout, MachineLayout)
-            else Plan(layout, env)
-        )
-        print(plan.personal_kubeconfig(user).decode(), end='')
+        print(operations_in(data_dir).personal_kubeconfig(user).decode(), end='')
     elif merge:
         print(merging.merge(layout, env))
     else:
@@ -154,17 +145,7 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
 @one_line_errors
 def status(data_dir: Path) -> None:
     """Show every component, who leads, and where to look."""
-    with imports.quickly():
-        from kctl.local.status import show  # noqa: PLC0415
-
-    env = Env.real()
-    if isinstance(loaded(data_dir, env), MachineLayout):
-        with imports.quickly():
-            from kctl.machines import operations  # noqa: PLC0415
-
-        asyncio.run(operations.show(machine_in(data_dir, env), env))
-        return
-    asyncio.run(show(loaded(data_dir, env), env))
+    operations_in(data_dir).show_status()
 
 
 @command.command()
@@ -174,19 +155,7 @@ def status(data_dir: Path) -> None:
 @one_line_errors
 def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
     """Give every component new keys and certificates; a running cluster takes them over without a restart."""
-    with imports.quickly():
-        from kctl.local.rotation import rotate as change  # noqa: PLC0415
-
-    env = Env.real()
-    if isinstance(loaded(data_dir, env), MachineLayout):
-        with imports.quickly():
-            from kctl.machines import rotation  # noqa: PLC0415
-
-        layout = machine_in(data_dir, env, server=True)
-        asyncio.run(rotation.rotate(layout, env, authorities=authorities, forget_old=forget_old))
-        return
-    for line in change(loaded(data_dir, env), env, authorities=authorities, forget_old=forget_old):
-        print(line)
+    operations_in(data_dir).rotate(authorities=authorities, forget_old=forget_old)
 
 
 @command.command()
@@ -196,17 +165,7 @@ def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
 @one_line_errors
 def kill(who: str, data_dir: Path, name: str) -> None:
     """Send a signal to a component: store-2, node-1 …, or to store-leader, manager-leader, scheduler-leader."""
-    with imports.quickly():
-        from kctl.local.status import kill_component  # noqa: PLC0415
-
-    env = Env.real()
-    if isinstance(loaded(data_dir, env), MachineLayout):
-        with imports.quickly():
-            from kctl.machines import operations  # noqa: PLC0415
-
-        print(asyncio.run(operations.kill(machine_in(data_dir, env), who, name, env)))
-        return
-    print(asyncio.run(kill_component(loaded(data_dir, env), who, name, env)))
+    print(operations_in(data_dir).kill(who, name))
 
 
 @command.command('replace')
@@ -215,15 +174,4 @@ def kill(who: str, data_dir: Path, name: str) -> None:
 @one_line_errors
 def replace_(who: str, data_dir: Path) -> None:
     """Put a new, empty member in the place of a store member whose data are damaged: store-2, say."""
-    with imports.quickly():
-        from kctl.local.progress import Progress  # noqa: PLC0415
-        from kctl.local.repair import replace_member  # noqa: PLC0415
-
-    env = Env.real()
-    if isinstance(loaded(data_dir, env), MachineLayout):
-        with imports.quickly():
-            from kctl.machines import operations  # noqa: PLC0415
-
-        print(asyncio.run(operations.replace_member(machine_in(data_dir, env), who, env)))
-        return
-    print(asyncio.run(replace_member(loaded(data_dir, env), who, env, Progress(env))))
+    print(operations_in(data_dir).replace_member(who))

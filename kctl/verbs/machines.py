@@ -10,10 +10,8 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.durations import seconds
-from kctl.local import hints
-from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
-from kctl.verbs.lib.machines import machine_in, options_follow_subcommand
+from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
 
 
 @click.group('machines', invoke_without_command=True, subcommand_metavar='[remove NAME]')
@@ -56,15 +54,4 @@ def remove(name: str, data_dir: Path, timeout: str, *, force: bool) -> None:
 @one_line_errors
 def upgrade(data_dir: Path, *, check: bool, force: bool) -> None:
     """Move this machine to the release of this kctl, one component at a time. Pods keep running."""
-    with imports.quickly():
-        from kctl.machines import upgrade as upgrading  # noqa: PLC0415
-
-    env = Env.real()
-    if (local := Layout.load(data_dir.resolve(), env)) and not isinstance(local, MachineLayout):
-        down, up = (hints.cluster(local, verb) for verb in ('down', 'up'))
-        raise ClusterError(f'a cluster on one machine changes its release by a restart: `{down}`, then `{up}`.')
-    layout = machine_in(data_dir, env)
-    if check:
-        asyncio.run(upgrading.check(layout, env))
-    else:
-        upgrading.upgrade(layout, env, force=force)
+    operations_in(data_dir).upgrade(check=check, force=force)

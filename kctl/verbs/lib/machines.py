@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -15,7 +16,10 @@ from kcore.env import Env
 from kcore.meta import names
 from kctl.errors import CliError
 from kctl.local.layout import ClusterError, Layout, MachineLayout
-from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors
+
+if TYPE_CHECKING:
+    from kctl.local.operations import Operations
 
 
 def _taints(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
@@ -62,6 +66,20 @@ def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayo
     if server:
         require_server(layout)
     return layout
+
+
+def operations_in(data_dir: Path) -> Operations:
+    """The operations for what the directory holds. Raises ClusterError."""
+    env = Env.real()
+    layout = loaded(data_dir, env)
+    with imports.quickly():
+        if layout.has_peers:
+            from kctl.machines.operations import MachineOperations  # noqa: PLC0415
+
+            return MachineOperations(machine_in(data_dir, env), env)
+        from kctl.local.operations import LocalOperations  # noqa: PLC0415
+
+        return LocalOperations(layout, env)
 
 
 def require_usable(layout: Layout, env: Env) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 
 import pytest
 
@@ -47,6 +48,6 @@ class Scripted(supervisor.Supervisor):
 def test_managers_wait_for_the_api_server_and_the_nodes_but_not_for_ever(tmp_path, monkeypatch, serving, wait_s):
     monkeypatch.setattr(supervisor, 'MANAGERS_WAIT_S', wait_s)
     layout = Layout(tmp_path, stores=1, nodes=1, managers=1)
-    scripted = Scripted(layout, everyone(layout), Env.real(), print, serving=list(serving))
+    scripted = Scripted(layout, everyone(layout), Env.real(), print, SimpleNamespace(look=str), serving=list(serving))
     scripted._start_all()
     assert scripted.events == ['store-1', 'api-1', 'node-1', *(f'{name} ready' for name in serving), 'manager-1']

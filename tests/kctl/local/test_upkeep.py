@@ -16,7 +16,7 @@ from kctl.local.components import Plan
 from kctl.local.layout import Layout
 from kctl.local.lock import exclusive
 from kctl.local.processes import identity, running
-from kctl.local.upkeep import Upkeep
+from kctl.local.upkeep import LocalUpkeep
 
 
 class Clock:
@@ -55,7 +55,7 @@ def good(layout: Layout, env: Env) -> bool:
 
 @pytest.mark.parametrize('days', [400, 11 * 365, -300, -800])
 def test_certificates_are_renewed_after_years_and_after_the_clock_was_corrected(layout, env, clock, days):
-    upkeep = Upkeep(layout, env)
+    upkeep = LocalUpkeep(layout, env, print)
     before = layout.kubeconfig.read_bytes()
     clock.now += timedelta(days=days)
     assert upkeep.look() == ''
@@ -65,12 +65,12 @@ def test_certificates_are_renewed_after_years_and_after_the_clock_was_corrected(
 
 def test_nothing_is_written_while_all_certificates_are_valid(layout, env):
     before = layout.kubeconfig.stat().st_ino
-    assert Upkeep(layout, env).look() == ''
+    assert LocalUpkeep(layout, env, print).look() == ''
     assert layout.kubeconfig.stat().st_ino == before
 
 
 def test_upkeep_does_not_wait_for_a_command_that_holds_the_clusters_lock(layout, env, clock):
-    upkeep = Upkeep(layout, env)
+    upkeep = LocalUpkeep(layout, env, print)
     clock.now += timedelta(days=400)
     with exclusive(layout, env):
         assert upkeep.look() == ''
@@ -80,7 +80,7 @@ def test_upkeep_does_not_wait_for_a_command_that_holds_the_clusters_lock(layout,
 
 
 def test_a_directory_that_was_moved_or_deleted_ends_the_cluster(layout, env, tmp_path):
-    upkeep = Upkeep(layout, env)
+    upkeep = LocalUpkeep(layout, env, print)
     os.rename(layout.data, tmp_path / 'moved')
     assert upkeep.look() == f'{layout.data} has been moved to {tmp_path / "moved"}'
     assert upkeep.place() == tmp_path / 'moved'

@@ -1,0 +1,60 @@
+"""The commands that differ between a local cluster and one machine of several, and their local form.
+
+`kctl.machines.operations` has the other form. `kctl.verbs.lib.machines.operations_in` chooses between the two.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import Protocol
+
+from kcore.env import Env
+from kctl.local import hints, repair, rotation, status
+from kctl.local.components import Plan
+from kctl.local.layout import ClusterError, Layout
+from kctl.local.progress import Progress
+
+
+class Operations(Protocol):
+    """Each method raises ClusterError if it cannot be done in this data directory."""
+
+    def show_status(self) -> None: ...
+
+    def kill(self, who: str, signal: str) -> str:
+        """Send a signal to a component or a leader. Returns a sentence for the user."""
+
+    def replace_member(self, who: str) -> str:
+        """Put an empty store member in the place of a damaged one. Returns a sentence for the user."""
+
+    def rotate(self, *, authorities: bool, forget_old: bool) -> None: ...
+
+    def upgrade(self, *, check: bool, force: bool) -> None: ...
+
+    def personal_kubeconfig(self, user: str) -> bytes: ...
+
+
+@dataclass(frozen=True, slots=True)
+class LocalOperations:
+    layout: Layout
+    env: Env
+
+    def show_status(self) -> None:
+        asyncio.run(status.show(self.layout, self.env))
+
+    def kill(self, who: str, signal: str) -> str:
+        return asyncio.run(status.kill_component(self.layout, who, signal, self.env))
+
+    def replace_member(self, who: str) -> str:
+        return asyncio.run(repair.replace_member(self.layout, who, self.env, Progress(self.env)))
+
+    def rotate(self, *, authorities: bool, forget_old: bool) -> None:
+        for line in rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old):
+            print(line)
+
+    def upgrade(self, *, check: bool, force: bool) -> None:
+        down, up = (hints.cluster(self.layout, verb) for verb in ('down', 'up'))
+        raise ClusterError(f'a cluster on one machine changes its release by a restart: `{down}`, then `{up}`.')
+
+    def personal_kubeconfig(self, user: str) -> bytes:
+        return Plan(self.layout, self.env).personal_kubeconfig(user)
