@@ -8,11 +8,9 @@ import orjson
 
 from kclient.api import Client
 from kclient.errors import ApiError, Unavailable, failure, from_status
+from kcore.meta.discovery import AGGREGATED, Version, resources, versions
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
-
-AGGREGATED = 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json'
-"""The Accept header that asks for all groups in one answer. An older server sends the list of groups instead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,47 +43,18 @@ class Discovery:
 
 async def discover(client: Client) -> Discovery:
     """Ask for all groups. Raises ApiError only when the list of groups itself cannot be had."""
-    versions = ['v1']
-    groups = await _get(client, '/apis', AGGREGATED)
-    aggregated = groups.get('items') or ()
-    for group in groups.get('groups') or ():
-        preferred = group.get('preferredVersion') or (group.get('versions') or [{}])[0]
-        if preferred.get('groupVersion'):
-            versions.append(str(preferred['groupVersion']))
     served: list[Served] = []
     failed: dict[str, str] = {}
-    for version in versions:
-        try:
-            served += _read(version, await _get(client, f'/apis/{version}' if '/' in version else f'/api/{version}'))
-        except ApiError as e:  # an aggregated server that is down must not hide the others
-            failed[version] = str(e)
-    for group in aggregated:
-        for first in (group.get('versions') or ())[:1]:  # the preferred one
-            version = f'{group["metadata"]["name"]}/{first["version"]}'
-            if first.get('freshness') == 'Stale':
-                failed[version] = f'stale GroupVersion discovery: {version}'
-            else:
-                listed = [
-                    _flattened(r) for r in first.get('resources') or () if (r.get('responseKind') or {}).get('kind')
-                ]
-                served += _read(version, {'resources': listed})
+    for version in (Version('', 'v1', True), *versions(await _get(client, '/apis', AGGREGATED))):
+        if version.preferred and version.stale:
+            failed[version.api_version] = f'stale GroupVersion discovery: {version.api_version}'
+        elif version.preferred:
+            try:
+                known = resources(version, await _get(client, version.path)) if version.known is None else version.known
+                served += (Served(k.resource, frozenset(k.verbs)) for k in known)
+            except ApiError as e:  # an aggregated server that is down must not hide the others
+                failed[version.api_version] = str(e)
     return Discovery(tuple(served), failed)
-
-
-def _flattened(r: Obj) -> Obj:
-    return {**r, 'name': r['resource'], 'kind': r['responseKind']['kind'], 'namespaced': r.get('scope') == 'Namespaced'}
-
-
-def _read(version: str, body: Obj) -> list[Served]:
-    group, _, short = version.rpartition('/')
-    return [
-        Served(
-            Resource(group, short, str(r['name']), str(r['kind']), namespaced=bool(r.get('namespaced'))),
-            frozenset(r.get('verbs') or ()),
-        )
-        for r in body.get('resources') or ()
-        if '/' not in str(r['name'])
-    ]
 
 
 async def _get(client: Client, path: str, accept: str = 'application/json') -> Obj:

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import re
 
+from kcore.meta.times import UNITS_WITH_DAYS, duration_ns
 from kctl.errors import CliError
-
-_UNITS = {'ms': 0.001, 's': 1.0, 'm': 60.0, 'h': 3600.0, 'd': 86400.0}
-_PART = re.compile(r'(\d+(?:\.\d+)?)(ms|s|m|h|d)')
 
 
 def seconds(text: str) -> float:
     """Parse a duration into seconds. Raises CliError."""
-    sign = -1.0 if text.startswith('-') else 1.0
-    body = text.lstrip('+-')
-    if re.fullmatch(r'\d+(\.\d+)?', body):
-        return sign * float(body)
-    if not body or _PART.sub('', body):
-        raise CliError(f'invalid duration "{text}": expected a number with a unit, such as 30s, 5m or 1h30m')
-    return sign * sum(float(number) * _UNITS[unit] for number, unit in _PART.findall(body))
+    if re.fullmatch(r'[-+]?\d+(\.\d+)?', text):
+        return float(text)
+    try:
+        return duration_ns(text, UNITS_WITH_DAYS) / 1e9
+    except ValueError:
+        raise CliError(f'invalid duration "{text}": expected a number with a unit, such as 30s, 5m or 1h30m') from None

@@ -5,6 +5,7 @@ Source: apiextensions-apiserver pkg/apiserver/validation/formats.go, kube-openap
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
@@ -12,10 +13,10 @@ from datetime import date
 from functools import partial
 
 from kapi.schemas import patterns
+from kcore.meta.times import duration_ns
 
 Check = Callable[[str], bool]
 _UUID = r'(?i)[0-9a-f]{8}-?[0-9a-f]{4}-?%s[0-9a-f]{3}-?%s[0-9a-f]{3}-?[0-9a-f]{12}'
-_GO_DURATION = re.compile(r'[+-]?(?:0|(?:(?:[0-9]++(?:\.[0-9]*+)?|\.[0-9]++)(?:ns|us|µs|μs|ms|s|m|h))++)')
 _AMOUNT = re.compile(r'(?<![0-9])([0-9]{1,18})[ \t\n\f\r]*+([A-Za-zµ]++)')
 _UNITS = {
     re.compile(words, re.IGNORECASE): unit
@@ -42,7 +43,8 @@ def _pattern(text: str) -> Check:
 
 def go_duration(value: str) -> str:
     """A duration in Go's units: `2 days` is `48h`. Text around the amounts is ignored. Empty if there is none."""
-    if _GO_DURATION.fullmatch(value):
+    with contextlib.suppress(ValueError):
+        duration_ns(value)
         return value
     return ''.join(
         f'{int(count) * factor}{unit}'

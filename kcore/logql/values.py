@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from typing import Any
 
 import re2
 
-from kcore.logql.model import SECOND, QueryError
+from kcore.logql.model import QueryError
+from kcore.meta.times import UNITS_WITH_DAYS, duration_ns
 
 _NUMBER = r'([0-9]{1,20}(?:\.[0-9]{1,20})?)'
-_PART = re.compile(_NUMBER + r'(ns|us|µs|ms|s|m|h|d|w)')
-_DURATION = re.compile(f'(?:{_PART.pattern}){{1,9}}')
-_SECONDS = {'ns': 1e-9, 'us': 1e-6, 'µs': 1e-6, 'ms': 1e-3, 's': 1, 'm': 60, 'h': 3600, 'd': 86400, 'w': 604800}
+_UNITS = UNITS_WITH_DAYS | {'w': 7 * UNITS_WITH_DAYS['d']}
 _SIZE = re.compile(_NUMBER + r' ?(?:([kmgtp])(i?))?b?')
 
 
 def duration(text: str) -> int:
     """`1h30m` or `7d` in nanoseconds. Raises QueryError."""
-    if not _DURATION.fullmatch(text):
-        raise QueryError(f'"{text}" is not a duration such as 5m')
-    return sum(round(float(number) * round(_SECONDS[unit] * SECOND)) for number, unit in _PART.findall(text))
+    if text[:1].isdigit():
+        with contextlib.suppress(ValueError):
+            return duration_ns(text, _UNITS)
+    raise QueryError(f'"{text}" is not a duration such as 5m')
 
 
 def size(text: str) -> float:

@@ -7,15 +7,19 @@ number). Ages follow apimachinery/pkg/util/duration/duration.go: precise while y
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
 _RFC3339 = re.compile(
     r'(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:[.,](\d+))?(?:[Zz]|([+-])(\d\d):(\d\d))', re.ASCII
 )
-_PART = re.compile(r'([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)')
-_UNIT_US = {'ns': 1e-3, 'us': 1, 'µs': 1, 'μs': 1, 'ms': 1e3, 's': 1e6, 'm': 60e6, 'h': 3600e6}
-_DURATION_MAX = timedelta(microseconds=2**63 // 1000)
+_PART = re.compile(r'([0-9]*+)(?:\.([0-9]*+))?([^0-9.]*+)')
+UNITS = {
+    'ns': 1, 'us': 10**3, 'µs': 10**3, 'μs': 10**3, 'ms': 10**6, 's': 10**9, 'm': 60 * 10**9, 'h': 3600 * 10**9,
+}  # fmt: skip
+"""The units of Go's durations, in nanoseconds."""
+UNITS_WITH_DAYS = UNITS | {'d': 24 * UNITS['h']}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MINUTE = 60
 _HOUR = 60 * _MINUTE
@@ -54,17 +58,28 @@ def parse_time(text: str) -> datetime:
         return (datetime.min if sign == '+' else datetime.max).replace(tzinfo=UTC)
 
 
+def duration_ns(text: str, units: Mapping[str, int] = UNITS) -> int:
+    """`1h30m`, `-1.5s`, `0` in nanoseconds, as Go's time.ParseDuration reads them. Raises ValueError."""
+    negative, at, total = text.startswith('-'), int(text.startswith(('+', '-'))), 0
+    if text[at:] == '0':
+        return 0
+    while (part := _PART.match(text, at)) and any(part.group(1, 2)):
+        whole, fraction, unit = part.groups('')
+        if unit not in units:
+            problem = f'unknown unit "{unit}"' if unit else 'missing unit'
+            raise ValueError(f'time: {problem} in duration "{text}"')
+        whole, fraction = whole.lstrip('0')[:20], fraction[:18]  # twenty digits overflow with every unit
+        total += int(f'0{whole}{fraction}') * units[unit] // 10 ** len(fraction)
+        if total >= 2**63 + negative:
+            break
+        if (at := part.end()) == len(text):
+            return -total if negative else total
+    raise ValueError(f'time: invalid duration "{text}"')
+
+
 def parse_duration(text: str) -> timedelta:
-    """Parse `1h30m`, `-1.5s` or `0` as Go's time.ParseDuration does. Raises ValueError."""
-    rest = text[1:] if text[:1] in ('+', '-') else text
-    parts = _PART.findall(rest)
-    if rest != '0' and (not parts or ''.join(number + unit for number, unit in parts) != rest):
-        what = 'missing unit in duration' if rest[-1:].isdecimal() else 'invalid duration'
-        raise ValueError(f'time: {what} "{text}"')
-    total = sum((timedelta(microseconds=float(number) * _UNIT_US[unit]) for number, unit in parts), timedelta())
-    if total > _DURATION_MAX:
-        raise ValueError(f'time: invalid duration "{text}"')
-    return -total if text.startswith('-') else total
+    """A duration of Go, rounded to microseconds. Raises ValueError."""
+    return timedelta(microseconds=duration_ns(text) / 1000)
 
 
 def human_duration(seconds: float) -> str:

@@ -6,39 +6,13 @@ category. Two requests in the aggregated form; a server without it is asked grou
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable
-from dataclasses import dataclass
 
-from kcore.meta.gvk import Resource
+from kcore.meta.discovery import AGGREGATED, Known, resources, versions
 from kcore.meta.objects import Obj
 from kctl.api.http import Http
 from kctl.errors import CliError, Refused
-
-AGGREGATED = ','.join(
-    [
-        'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList',
-        'application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList',
-        'application/json',
-    ]
-)
-
-
-@dataclass(frozen=True, slots=True)
-class Known:
-    """One resource that the server serves."""
-
-    resource: Resource
-    singular: str
-    short: tuple[str, ...] = ()
-    categories: tuple[str, ...] = ()
-    verbs: tuple[str, ...] = ()
-    subresources: tuple[str, ...] = ()
-
-    @property
-    def label(self) -> str:
-        """The prefix of an object's name in output, such as `pod` or `deployment.apps`."""
-        group = self.resource.group
-        return f'{self.resource.kind.lower()}.{group}' if group else self.resource.kind.lower()
 
 
 class Catalog:
@@ -76,49 +50,12 @@ class Catalog:
 def discover(http: Http) -> Catalog:
     found: list[Known] = []
     for root in ('/api', '/apis'):
-        body = http.get(root, accept=AGGREGATED)
-        if body.get('kind') == 'APIGroupDiscoveryList':
-            found += aggregated(body)
-        else:
-            found += _one_by_one(http, root, body)
+        for version in versions(http.get(root, accept=AGGREGATED)):
+            with contextlib.suppress(Refused):  # an aggregated API that is down must not hide the others
+                found += resources(version, http.get(version.path)) if version.known is None else version.known
     return Catalog(found)
 
 
-def aggregated(body: Obj) -> Iterable[Known]:
-    for group in body.get('items') or ():
-        name = (group.get('metadata') or {}).get('name') or ''
-        for version in group.get('versions') or ():
-            for r in version.get('resources') or ():
-                kind = (r.get('responseKind') or {}).get('kind') or ''
-                yield Known(
-                    Resource(name, version['version'], r['resource'], kind, r.get('scope') == 'Namespaced'),
-                    r.get('singularResource') or kind.lower(),
-                    tuple(r.get('shortNames') or ()),
-                    tuple(r.get('categories') or ()),
-                    tuple(r.get('verbs') or ()),
-                    tuple(s['subresource'] for s in r.get('subresources') or ()),
-                )
-
-
-def _one_by_one(http: Http, root: str, body: Obj) -> Iterable[Known]:
-    if root == '/api':
-        versions = [('', v) for v in body.get('versions') or ()]
-    else:
-        versions = [(g['name'], v['version']) for g in body.get('groups') or () for v in g.get('versions') or ()]
-    for group, version in versions:
-        try:
-            listed = http.get(f'{root}/{group}/{version}' if group else f'{root}/{version}').get('resources') or ()
-        except Refused:
-            continue  # an aggregated API that is down must not hide the others
-        for r in listed:
-            if '/' in r['name']:
-                continue
-            below = tuple(s['name'].partition('/')[2] for s in listed if s['name'].startswith(r['name'] + '/'))
-            yield Known(
-                Resource(group, version, r['name'], r['kind'], bool(r.get('namespaced'))),
-                r.get('singularName') or r['kind'].lower(),
-                tuple(r.get('shortNames') or ()),
-                tuple(r.get('categories') or ()),
-                tuple(r.get('verbs') or ()),
-                below,
-            )
+def aggregated(body: Obj) -> list[Known]:
+    """The resources in an aggregated answer."""
+    return [known for version in versions(body) for known in version.known or ()]

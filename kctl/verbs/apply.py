@@ -22,7 +22,7 @@ from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.writing import Writer
 
 if TYPE_CHECKING:
-    from kctl.api.discovery import Known
+    from kcore.meta.discovery import Known
 
 
 MANAGER, SERVER_SIDE_MANAGER = 'kubectl-client-side-apply', 'kubectl'

@@ -5,11 +5,11 @@ Source: pkg/kubelet/eviction/api/types.go, pkg/kubelet/eviction/helpers.go Parse
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from kcore.meta import quantity
+from kcore.meta.times import parse_duration
 
 CONDITIONS: Mapping[str, str] = {
     'memory.available': 'MemoryPressure',
@@ -28,8 +28,6 @@ RESOURCES: Mapping[str, str] = {
     'imagefs.inodesFree': 'inodes',
     'pid.available': 'pids',
 }
-_DURATION = re.compile(r'(\d+(?:\.\d+)?)(ms|h|m|s)')
-_SECONDS = {'ms': 0.001, 's': 1.0, 'm': 60.0, 'h': 3600.0}
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,17 +80,10 @@ def _pairs(text: str, sign: str) -> dict[str, str]:
     return found
 
 
-def duration(text: str) -> float:
-    """Parse a Go duration such as `1m30s` into seconds. Raises ValueError."""
-    if not text or _DURATION.sub('', text):
-        raise ValueError(f'{text!r} is no duration such as 1m30s')
-    return sum(float(n) * _SECONDS[unit] for n, unit in _DURATION.findall(text))
-
-
 def thresholds(hard: str, soft: str, soft_grace: str, reclaim: str) -> tuple[Threshold, ...]:
     """Parse the kubelet's four eviction flags. Raises ValueError."""
     back = {s: _amount(v) for s, v in _pairs(reclaim, '=').items()}
-    graces = {s: duration(v) for s, v in _pairs(soft_grace, '=').items()}
+    graces = {s: parse_duration(v).total_seconds() for s, v in _pairs(soft_grace, '=').items()}
     found = [Threshold(s, _amount(v), back.get(s, Amount())) for s, v in _pairs(hard, '<').items()]
     for signal, value in _pairs(soft, '<').items():
         if not graces.get(signal):

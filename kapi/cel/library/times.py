@@ -6,29 +6,17 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from decimal import Decimal
 from functools import partial
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from kapi.cel.library.table import Table
 from kapi.cel.values import EvalError, int64, quotient
+from kcore.meta.times import UNITS, duration_ns
 
 SECOND = 10**9
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _SECONDS = range(-62_135_596_800, 253_402_300_800)
 """The years 1 to 9999."""
-_UNITS = {
-    'ns': 1,
-    'us': 10**3,
-    'µs': 10**3,
-    'μs': 10**3,
-    'ms': 10**6,
-    's': SECOND,
-    'm': 60 * SECOND,
-    'h': 3600 * SECOND,
-}
-_PART = re.compile(rf'(\d{{1,30}}(?:\.\d*)?|\.\d+)({"|".join(_UNITS)})', re.ASCII)
-_DURATION = re.compile(rf'[+-]?(?:0|(?:{_PART.pattern})+)', re.ASCII)
 _TIMESTAMP = re.compile(r'(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:[.,](\d+))?(Z|[+-]\d\d:\d\d)', re.ASCII)
 _OFFSET = re.compile(r'([+-]?)(\d{1,2}):(\d{2})')
 
@@ -78,10 +66,10 @@ class Timestamp:
 
 
 def duration(text: str) -> Duration:
-    if not _DURATION.fullmatch(text):
-        raise EvalError("type conversion error from 'string' to 'google.protobuf.Duration'")
-    ns = sum(int(Decimal(number) * _UNITS[unit]) for number, unit in _PART.findall(text))
-    return Duration(-ns if text.startswith('-') else ns)
+    try:
+        return Duration(duration_ns(text))
+    except ValueError:
+        raise EvalError("type conversion error from 'string' to 'google.protobuf.Duration'") from None
 
 
 def timestamp(text: str) -> Timestamp:
@@ -127,10 +115,10 @@ _PARTS: Mapping[str, Callable[[datetime], int]] = {
 }
 STANDARD: Table = {
     **{f'timestamp.get{name}(string?) int': partial(_get, part) for name, part in _PARTS.items()},
-    'duration.getHours() int': lambda d: quotient(d.ns, _UNITS['h']),
-    'duration.getMinutes() int': lambda d: quotient(d.ns, _UNITS['m']),
+    'duration.getHours() int': lambda d: quotient(d.ns, UNITS['h']),
+    'duration.getMinutes() int': lambda d: quotient(d.ns, UNITS['m']),
     'duration.getSeconds() int': lambda d: quotient(d.ns, SECOND),
-    'duration.getMilliseconds() int': lambda d: quotient(d.ns, _UNITS['ms']),
+    'duration.getMilliseconds() int': lambda d: quotient(d.ns, UNITS['ms']),
     'timestamp(string) timestamp': timestamp,
     'timestamp(int) timestamp': lambda seconds: Timestamp(seconds * SECOND),
     'timestamp(timestamp) timestamp': lambda t: t,

@@ -20,7 +20,8 @@ from kctl.verbs.lib import flags
 
 if TYPE_CHECKING:
     from kclient.kubeconfig import ClientConfig
-    from kctl.api.discovery import Catalog, Known
+    from kcore.meta.discovery import Known
+    from kctl.api.discovery import Catalog
     from kctl.api.http import Http
 
 

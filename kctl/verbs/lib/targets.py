@@ -14,7 +14,7 @@ from kcore.meta.objects import Obj
 from kctl.errors import CliError, Refused
 
 if TYPE_CHECKING:
-    from kctl.api.discovery import Known
+    from kcore.meta.discovery import Known
     from kctl.api.manifests import Manifest
     from kctl.verbs.lib.session import Session
 

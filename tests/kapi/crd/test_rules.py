@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
@@ -9,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kapi.crd.checks import check_schema
-from kapi.crd.columns import columns_of, parse_path, results
+from kapi.crd.columns import columns_of
 from kapi.crd.rules import Evaluation, compile_tree
 from kapi.crd.values import MISSING, Judge, Values
 from kapi.schemas.structural import Structural
@@ -234,9 +235,20 @@ def test_columns_print_the_first_result_or_nothing(env: Env) -> None:
            'spec': {'list': [1, 2]}, 'metadata': {}}  # fmt: skip
     now = env.clock.wall()
     assert [c.value(obj, now) for c in (ready, count, missing)] == ['True', 2, None]  # type: ignore[operator]
-    steps = parse_path(r'.metadata.labels.example\.com/x')
-    assert steps is not None
-    assert results(steps, {'metadata': {'labels': {'example.com/x': 'y'}}}) == ['y']
+    assert missing.value({'metadata': {'labels': {'example.com/x': 'y'}}}, now) == 'y'  # type: ignore[operator]
+
+
+@pytest.mark.parametrize(
+    ('path', 'shown'),
+    [
+        ('.l[?(@.n>1)].s', 'b'), ('.l[2:].s', 'b'), ('..s', 'a'), ('.l[?(@.s!="a")].n', '2'),
+        ('.l[?(@.n=="1")].s', None), ('.l[3]', None), ('.deep' + '[0,0]' * 40, None),
+    ],
+)  # fmt: skip
+def test_a_column_takes_every_path_that_client_go_takes(env: Env, path: str, shown: str | None) -> None:
+    [column] = columns_of([{'name': 'C', 'type': 'string', 'jsonPath': path}])
+    obj = {'l': [{'n': 0}, {'n': 1, 's': 'a'}, {'n': 2, 's': 'b'}], 'deep': json.loads('[' * 41 + ']' * 41)}
+    assert column.value(obj, env.clock.wall()) == shown  # type: ignore[operator]
 
 
 def test_a_column_with_a_wildcard_shows_the_first_value(env: Env) -> None:

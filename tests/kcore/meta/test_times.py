@@ -1,5 +1,7 @@
 """Times and ages as Kubernetes writes them."""
 
+import contextlib
+import random
 from datetime import UTC, datetime
 
 import pytest
@@ -56,3 +58,35 @@ def test_printed_ages_get_coarser_as_they_grow(seconds, shown):
 def test_an_age_without_a_timestamp_is_unknown():
     assert times.age(None, MOMENT) == '<unknown>'
     assert times.age('2026-01-02T03:03:05Z', MOMENT) == '60s'
+
+
+@pytest.mark.parametrize(
+    ('text', 'ns'),
+    [
+        ('-0', 0), ('1h2m3.5s', 3_723_500_000_000), ('+.5µs', 500), ('1.ms', 10**6), ('-1.9ns', -1),
+        ('0' * 5_000 + '1.' + '0' * 5_000 + 's', 10**9), ('-9223372036854775808ns', -(2**63)),
+    ],
+    ids=lambda value: str(value)[:30],
+)  # fmt: skip
+def test_a_duration_is_exact_to_the_nanosecond(text, ns):
+    assert times.duration_ns(text) == ns
+
+
+@pytest.mark.parametrize(
+    ('text', 'problem'),
+    [
+        ('', 'invalid'), ('.s', 'invalid'), ('--1s', 'invalid'), ('1s ', 'unknown unit "s "'), ('1d', 'unknown unit'),
+        ('1m30', 'missing unit'), ('9223372036854775808ns', 'invalid'), ('9' * 30 + 'h', 'invalid'),
+    ],
+)  # fmt: skip
+def test_a_wrong_duration_gets_the_error_of_go(text, problem):
+    with pytest.raises(ValueError, match=f'time: {problem}'):
+        times.parse_duration(text)
+
+
+def test_random_text_is_a_duration_or_a_value_error():
+    rng = random.Random(1)
+    for _ in range(5_000):
+        text = ''.join(rng.choices([*'0159.-+hms ', '9' * 12, 'µ', '٣'], k=rng.randrange(8)))
+        with contextlib.suppress(ValueError):
+            assert abs(times.duration_ns(text)) < 2**63

@@ -18,6 +18,7 @@ LIST = {
     ],
     'kind': 'List',
     'flag': True,
+    'nothing': None,
 }
 
 
@@ -43,15 +44,16 @@ LIST = {
         ('{..name}', 'a b'),
         ('{$.kind}', 'List'),
         ('{.missing}', ''),
+        ('{.nothing}', 'null'),
+        ('{range .items[*]}{$.n},', '1,22,'),
+        ("{'}\\x41'}{kind}", '}AList'),
     ],
 )
 def test_a_jsonpath_template_renders_the_expected_text(template, text):
     assert jsonpath.render(template, LIST) == text
 
 
-@pytest.mark.parametrize(
-    'template', ['{.items', '{range .items[*]}', '{end}', '{.items[x]}', '{.items[9]}', '{.a b}', '{.items[?(]}']
-)
+@pytest.mark.parametrize('template', ['{.items', '{end}', '{.items[x]}', '{.items[9]}', '{.a b}', '{.items[?(]}'])
 def test_a_broken_template_is_an_error(template):
     with pytest.raises(CliError):
         jsonpath.render(template, LIST)

@@ -11,7 +11,7 @@ from kcore.metrics import render
 from kctl.testing.rig import VirtualNode
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageGcFailed
-from knode.node.thresholds import Amount, Level, Threshold, duration, thresholds
+from knode.node.thresholds import Amount, Level, Threshold, thresholds
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.eviction.plan import State, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.stats.model import Snapshot, Use
@@ -35,7 +35,6 @@ def test_thresholds_are_parsed_in_the_kubelets_syntax():
         Threshold('nodefs.available', Amount(share=0.1)),
         Threshold('memory.available', Amount(1536 * MI), Amount(50 * MI), 90.0),
     )
-    assert duration('1h2m3.5s') == 3723.5
 
 
 @pytest.mark.parametrize(
@@ -46,7 +45,7 @@ def test_thresholds_are_parsed_in_the_kubelets_syntax():
     ],
 )  # fmt: skip
 def test_a_mistake_in_a_threshold_is_refused(flags):
-    with pytest.raises(ValueError, match=r'must be|needs a grace|no duration'):
+    with pytest.raises(ValueError, match=r'must be|needs a grace|duration'):
         thresholds(*flags)
 
 
