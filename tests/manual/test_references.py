@@ -1,4 +1,4 @@
-"""What the manual refers to exists: pages, headings, files, messages and figures."""
+"""What the manual refers to exists: pages, headings, files, messages, settings and figures."""
 
 from __future__ import annotations
 
@@ -84,6 +84,22 @@ def test_the_product_has_every_message_that_troubleshooting_quotes() -> None:
     code = ''.join(text for _, text in sources()) + (ROOT / 'scripts/bootstrap.py').read_text()
     assert quoted
     assert [message for message in quoted if message not in code] == []
+
+
+def test_the_product_has_every_constant_that_the_limits_name() -> None:
+    code = ''.join(text for _, text in sources())
+    named = re.findall(r'\b[A-Z]+_[A-Z_]+\b', ' '.join(spans((DOCS / 'limits.md').read_text())))
+    assert set(named) - set(re.findall(r'\b[A-Z]+_[A-Z_]+\b', code)) == set()
+
+
+def test_every_variable_of_a_component_that_a_page_names_is_a_flag() -> None:
+    flags = {
+        f'{prefix}_{flag.upper().replace("-", "_")}'
+        for prefix, table in re.findall(r'(?s)Variables: `(\w+)_\*`(.*?)(?=\n## |\Z)', (DOCS / 'flags.md').read_text())
+        for flag in re.findall(r'\n\| `--(?:\[no-\])?([\w-]+)', table)
+    }
+    variable = re.compile(r'\bK(?:API|CONTROL|NODE|SIMULATOR|STORE)_\w+')
+    assert {found for page in PAGES for found in variable.findall(page.read_text())} - flags == set()
 
 
 def test_each_figure_of_the_readme_stands_in_the_section_that_it_links_to() -> None:

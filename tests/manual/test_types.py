@@ -1,0 +1,36 @@
+"""`mypy --strict` accepts the Python examples of the manual."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.manual.pages import PAGES, ROOT, blocks, name
+
+EXCERPTS = ("TYPES['flexVolume']", "{\n    ('apps', 'deployments')")
+"""The beginnings of blocks that are lines for a file of the product. The tests of those files execute them."""
+
+
+@pytest.mark.needs('minutes')
+@pytest.mark.timeout(600)
+def test_the_examples_are_typed(tmp_path: Path) -> None:
+    """A block that begins with `# NAME.py` starts that file. Any other block continues the file before it."""
+    for page in PAGES:
+        if page.name == 'testing-your-operator.md':
+            continue
+        file = tmp_path / f'{re.sub(r"[^a-z]", "_", name(page).lower())}.py'
+        for code in blocks(page.read_text(), 'python'):
+            if named := re.match(r'# (\w+\.py)\n', code):
+                file = tmp_path / named[1]
+            if not code.startswith(EXCERPTS):
+                with file.open('a') as text:
+                    text.write(code)
+    files = sorted(tmp_path.glob('*.py'))
+    assert files
+    argv = [sys.executable, '-m', 'mypy', '--strict', *files]
+    done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
