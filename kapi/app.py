@@ -72,7 +72,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
 
 
 def _load_schemas() -> None:
-    """A server without its schemas would report ready and then fail every write."""
+    """Load the schemas at the start. Without them the server would report ready and then fail every write."""
     try:
         definitions()
     except (OSError, EOFError, ValueError, zlib.error) as e:

@@ -160,9 +160,9 @@ class Transport:
     """Sends requests to webhooks and aggregated servers. The connection pools open at the first use."""
 
     def __init__(self, cache: Cache, env: Env, pods: Network, client_cert: tuple[str, str] | None = None) -> None:
-        """
-        pods:         reaches the host `POD.NAMESPACE` through its node agent.
-        client_cert:  the files (certificate, key) that identify this server to aggregated servers.
+        """`pods` is a network that reaches the host `POD.NAMESPACE` through its node agent.
+
+        `client_cert` names the certificate and key files that identify this server to aggregated servers.
         """
         self._resolver = Resolver(cache, env.rng)
         self._disk = env.disk

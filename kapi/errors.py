@@ -18,7 +18,7 @@ from kcore.meta.selectors import SelectorError
 
 
 class ApiError(Exception):
-    """A refusal with a message for the client; its class decides code and reason."""
+    """An error with a message for the client. Its class decides the HTTP code and the reason."""
 
     def __init__(
         self,

@@ -95,7 +95,7 @@ class Client:
         return view
 
     def guarded(self, check: Callable[[], float]) -> Client:
-        """The same connections; before every write `check()` runs and may raise (`LeaderElector.check`).
+        """A view of this client that calls `check()` before every write, which may raise (`LeaderElector.check`).
 
         It returns the seconds for which it holds: a write that waits longer, for a connection or because the server
         asked for a pause, is given up.
@@ -296,7 +296,10 @@ class Client:
         )
 
     def _guard(self, method: str, deadline_s: float | None) -> float | None:
-        """The deadline of a request; raises what the check raises."""
+        """Run the write guard, and return the request's deadline, limited by the guard's.
+
+        Raises what the check raises.
+        """
         if self._check is None or method in READS:
             return deadline_s
         left = self._check()

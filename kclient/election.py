@@ -31,8 +31,10 @@ log = structlog.get_logger('kclient.election')
 JITTER = 0.2
 """Retries of a candidate are stretched by up to this share, so that candidates do not collide for ever."""
 FIRST_CONTACT_S = 0.05
-"""First pause while the API never answered usefully, doubling up to the retry period: a cluster that starts should
-not wait for a candidate that came a moment before its API server."""
+"""The first pause while the API has never answered; it doubles up to the retry period.
+
+So a starting cluster does not wait for a candidate that came just before its API server.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +55,7 @@ class Timing:
 
 
 class Observer:
-    """Pure: what a candidate knows of the lease, and since when by its own monotonic clock."""
+    """What a candidate knows of the lease, and since when by its own monotonic clock. Pure."""
 
     def __init__(self, identity: str, timing: Timing) -> None:
         self._identity, self._timing = identity, timing
@@ -157,7 +159,7 @@ class LeaderElector:
             log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
 
     async def _win(self) -> None:
-        """Try until the lease is ours."""
+        """Try to acquire the lease until that succeeds."""
         meeting = Backoff(FIRST_CONTACT_S, self.timing.retry_period_s, self._env.rng, jitter=JITTER)
         won = await self._try()
         while not won:

@@ -54,7 +54,7 @@ EventType = Literal['Normal', 'Warning']
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """Something that happened to an object."""
+    """An occurrence to report as an Event about an object."""
 
     involved: Obj
     """The `involvedObject` reference."""
@@ -150,7 +150,10 @@ class Correlator:
         return tuple(str(ref.get(k) or '') for k in ('uid', 'kind', 'namespace', 'name', 'apiVersion'))
 
     def _allowed(self, fact: Fact, now: float) -> bool:
-        """Token bucket per object, kept as the time at which it was last empty."""
+        """Whether the object's token bucket allows another event.
+
+        A bucket is kept as the time at which it was last empty.
+        """
         key = self._object_key(fact)
         base = max(self._buckets.get(key, float('-inf')), now - BURST / REFILL_PER_S)
         after = base + 1 / REFILL_PER_S
@@ -207,7 +210,7 @@ def reference(obj: Obj) -> Obj:
 
 
 class Pace:
-    """Pure: a bucket of `burst` events that fills again at `per_s`; 0: no limit."""
+    """A token bucket of `burst` events that refills at `per_s`, where 0 means no limit. Pure."""
 
     def __init__(self, per_s: float = 0.0, burst: int = 1) -> None:
         self._per_s, self._burst = per_s, burst

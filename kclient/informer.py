@@ -160,7 +160,7 @@ class Informer:
         return progressed
 
     def apply(self, ops: Iterable[StoreOp]) -> None:
-        """Carry the machine's operations out on the store and tell the handlers."""
+        """Apply the reflector's operations to the store, and call the handlers."""
         for op in ops:
             match op:
                 case Begin():

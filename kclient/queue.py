@@ -27,7 +27,7 @@ OVERALL_BURST = 100
 
 
 class ThreeSets(Generic[K]):
-    """Pure core: which keys wait, which need work, which are in work."""
+    """The pure core of the queue: which keys wait, which need work, and which are in work."""
 
     def __init__(self) -> None:
         self._queue: deque[K] = deque()
@@ -239,7 +239,7 @@ class WorkQueue(Generic[K]):
             self._timer = None
 
     def _overall(self) -> float:
-        """Pause that the bucket shared by all keys asks for."""
+        """The pause that the rate limit shared by all keys requires."""
         now = self._env.clock.monotonic()
         self._bucket_at = max(self._bucket_at, now - OVERALL_BURST / OVERALL_PER_S) + 1 / OVERALL_PER_S
         return max(0.0, self._bucket_at - now)

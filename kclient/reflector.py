@@ -88,14 +88,14 @@ class Empty:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """In the middle of a list of several pages."""
+    """The state in the middle of a list of several pages."""
 
     continue_: str
 
 
 @dataclass(frozen=True, slots=True)
 class Streaming:
-    """In the middle of a streamed list."""
+    """The state in the middle of a streamed list."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +134,7 @@ class Reflector:
                 return Stream() if self._streams and not self._broken else List(PAGE_ITEMS)
 
     def feed(self, reply: ObjectList | WatchEvent | Lost | Refused) -> list[StoreOp]:
-        """Advance. Any reply is legal in any state: one that was not asked for is ignored."""
+        """Take a reply, and return the store operations that follow. A reply that was not asked for is ignored."""
         match reply, self.state:
             case Refused(), _:
                 self._streams, self.state = False, Empty()

@@ -39,7 +39,9 @@ async def retry_on_conflict(env: Env, attempt: Callable[[], Awaitable[T]]) -> T:
 async def change(
     client: Client, r: Resource, obj: Obj, make: Callable[[Obj], Obj | None], *, subresource: str | None = None
 ) -> Obj:
-    """Merge the patch that `make(present object)` asks for into exactly the version that it saw; None: leave it be.
+    """Patch an object with the result of `make(present object)`, on exactly that version.
+
+    If `make` gives None, nothing is written.
 
     Begins with `obj`, as a cache may have it; on a conflict it is read anew. Returns the object as it then is.
     Raises NotFound when it is gone or a namesake took its place, Conflict when it never stood still.

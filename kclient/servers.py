@@ -16,7 +16,10 @@ from kclient.kubefile import Entry, KubeFiles
 
 EXTENSION = 'kubeling.dev/servers'
 _FIRST_RELEASE = re.compile(r'(kubeling|cluster)(-[2-9]|-[1-9][0-9]+)?')
-"""`kubeling`, `kubeling-2`, … of `kctl cluster up`; `cluster`, `cluster-2`, … of a node that joined."""
+"""The names that the first release gave to cluster entries.
+
+`kctl cluster up` wrote `kubeling`, `kubeling-2`, …, and a node that joined `cluster`, `cluster-2`, ….
+"""
 
 
 def extensions(servers: Sequence[str]) -> list[dict[str, Any]]:

@@ -61,12 +61,12 @@ class Call:
     deadline_s: float | None = 30.0
     """The deadline for the whole request up to its headers, pauses included; None for no limit."""
     lane: str = ''
-    """Each lane has its own connections."""
+    """The name of the connection pool to use."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What came of sending a Call once."""
+    """The outcome of one attempt to send a Call."""
 
     call: Call
     host: str
@@ -93,7 +93,7 @@ class HttpTransport:
     def __init__(
         self, config: ClientConfig, env: Env, user_agent: str, observe: Observer = lambda answer: None
     ) -> None:
-        """observe: called for every attempt, on any server."""
+        """`observe` is called for every attempt, on any server."""
         self.config = config
         """The configuration, as its files were when a request last checked them."""
         self._env, self._observe = env, observe

@@ -1,4 +1,4 @@
-"""Carry out a claim: adopt and release dependents on the server."""
+"""Writes the adoptions and releases of dependents that `kcontrol.claim` has decided."""
 
 from __future__ import annotations
 

@@ -67,7 +67,7 @@ def no_keys(_c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
 
 @dataclass(frozen=True, slots=True)
 class Watching:
-    """Another resource whose changes concern the controller."""
+    """A further resource that a controller watches, and how its changes map to keys."""
 
     resource: Resource
     keys: Keys
@@ -157,7 +157,7 @@ class Ctx:
     """A controller's own memory for one term of leadership."""
     templates: Templates = field(default_factory=Templates)
     not_before: dict[str, float] = field(default_factory=dict)
-    """By key in work: the monotonic second before which it is not reconciled again."""
+    """For each key in work, the monotonic second before which it is not reconciled again."""
 
     @property
     def deadlines(self) -> Deadlines:
@@ -233,7 +233,7 @@ class Ctx:
             self.expectations.deleted(owner, obj, self.env.clock.monotonic())
 
     def sees_itself(self, key: str) -> bool:
-        """Whether the cache shows what this controller last wrote to the object of `key` itself."""
+        """Whether the cache shows this controller's last write to the object of `key` itself."""
         if self.primary is None:
             return True
         informer = self.informer(self.primary)

@@ -15,7 +15,7 @@ from typing import Protocol
 from kcore.meta.objects import Obj, key_of
 
 TIMEOUT_S = 300.0
-"""An expectation that the cache never meets is dropped then: acting twice beats never acting again."""
+"""An expectation that the cache has not met after this time is dropped: acting twice beats never acting again."""
 
 
 class Cache(Protocol):
@@ -30,11 +30,11 @@ class _Expected:
     created: dict[str, tuple[str, int]] = field(default_factory=dict)
     """uid → (key, revision)."""
     deleted: dict[str, str] = field(default_factory=dict)
-    """uid → key."""
+    """The key of each deleted object, by uid."""
 
 
 class Expectations:
-    """Per owner key. Times are monotonic seconds."""
+    """The writes that the cache has yet to show, by owner key. Times are monotonic seconds."""
 
     def __init__(self) -> None:
         self._expected: dict[str, _Expected] = {}
@@ -65,7 +65,7 @@ class Expectations:
         self._written[owner] = int(obj['metadata']['resourceVersion']), now
 
     def shown(self, owner: str, cache: Cache, seen_revision: int, now: float) -> bool:
-        """Whether the cache holds the owner as it was last written here, or something newer; forgets it then."""
+        """Whether the cache holds the owner's last written version or a newer one. The write is then forgotten."""
         written = self._written.get(owner)
         if written is None:
             return True

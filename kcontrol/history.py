@@ -50,7 +50,7 @@ async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | 
 
 
 async def forget_old(c: Ctx, owner: Obj, revisions: Iterable[Obj], live: Collection[str]) -> None:
-    """Delete what goes beyond the history limit."""
+    """Delete the revisions beyond the history limit."""
     for revision in obsolete(owner, revisions, live):
         try:
             await c.delete(CONTROLLERREVISIONS, revision)

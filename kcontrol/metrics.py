@@ -157,7 +157,7 @@ class Metrics:
         self._pending.counts = counts
 
     def watch_volumes(self, held: Callable[[], tuple[Iterable[Obj], Iterable[Obj]]]) -> None:
-        """Report what `held()` returns: (volumes, claims)."""
+        """Export metrics of the volumes and claims that `held()` returns."""
         self._volumes.held = held
 
     def reconciled(self, controller: str, outcome: str, seconds: float) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 def resolve(value: int | str | None, total: int, *, up: bool) -> int:
-    """`3` → 3; `'25%'` of `total`, rounded up or down. None is 0. Raises ValueError on other text."""
+    """Resolve a number or a percentage of `total`, rounded up or down. None is 0. Raises ValueError on other text."""
     if value is None:
         return 0
     if isinstance(value, int):

@@ -21,7 +21,7 @@ PARALLEL_MAX = 50
 
 @dataclass(frozen=True, slots=True)
 class Words:
-    """Messages of the owner's events; `{name}` is the pod's, `{error}` what went wrong."""
+    """The message templates of the owner's events. `{name}` is the pod's name, and `{error}` what went wrong."""
 
     created: str = 'Created pod: {name}'
     not_created: str = 'Error creating: {error}'
@@ -35,7 +35,10 @@ PLAIN = Words()
 
 
 class Failed(Exception):
-    """Some writes went wrong; `reason` is that of the owner's ReplicaFailure condition, `done` how many went right."""
+    """Some pod writes failed.
+
+    `reason` is that of the owner's ReplicaFailure condition, and `done` counts the successes.
+    """
 
     def __init__(self, reason: str, cause: ApiError, done: int = 0) -> None:
         super().__init__(str(cause))

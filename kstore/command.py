@@ -42,7 +42,7 @@ class Command:
     action: Action
     arguments: Sequence[Any] = ()
     client: int = 0
-    """The session. Commands that members propose themselves have none."""
+    """The id of the client's session. Commands that members propose themselves have none."""
     sequence: int = 0
     """Number of this write within the session."""
     acked: int = 0

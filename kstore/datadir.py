@@ -23,7 +23,7 @@ log = structlog.get_logger('kstore.datadir')
 OWNER = 'member'
 """File with the number of the member whose votes and promises the directory holds."""
 ANYONE = 0
-"""The owner of a restored directory until its first start."""
+"""The owner recorded in a restored directory until its first start."""
 DAMAGE = 'damaged'
 VERSION = 2
 
@@ -82,7 +82,7 @@ def claim(data_dir: Path, disk: Disk, member: int) -> None:
 
 
 def damage(data_dir: Path, disk: Disk) -> str:
-    """What the member found damaged, and the remedy; empty if it has served since."""
+    """The note of what the member found damaged, with the remedy; empty if it has served since."""
     try:
         return disk.read(data_dir / DAMAGE).decode(errors='replace').strip()
     except FileNotFoundError:

@@ -125,7 +125,7 @@ class Lock:
         return reply
 
     async def _before(self, mine: int) -> RangeReply:
-        """The waiter right before us, if there is one."""
+        """The waiter directly before ours in the lock's queue, if there is one."""
         return await self._client.range(
             self._prefix, prefix_end(self._prefix), limit=1, bounds=(0, 0, 0, mine - 1),
             sort=(SortTarget.CREATE, SortOrder.DESCEND),

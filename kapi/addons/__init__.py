@@ -25,6 +25,6 @@ def objects(name: str) -> list[Obj]:
 
 
 def is_untouched(obj: Obj) -> bool:
-    """Whether the server has written this object as an addition to upstream's, and no user has changed it."""
+    """Whether the object is one that Kubeling adds to upstream's defaults, and no user has changed it."""
     entries = obj['metadata'].get('managedFields') or ()
     return {entry.get('manager') for entry in entries if not entry.get('subresource')} == {MANAGER}

@@ -22,7 +22,7 @@ class CelError(Exception):
 
 
 class Scope:
-    """The names and the cost budget that the expressions share. Its methods raise CelError and Undecided."""
+    """The variables and the cost budget that the expressions share. Its methods raise CelError and Undecided."""
 
     def __init__(self, names: Mapping[str, Any], decisions: Decisions, variables: Iterable[Obj] = ()) -> None:
         self._budget = Budget()

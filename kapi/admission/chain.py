@@ -77,7 +77,7 @@ class Attributes:
 
     @property
     def asked(self) -> Kind:
-        """The kind of the URL."""
+        """The kind that the request's URL names."""
         return self.requested or self.kind
 
     def forbidden(self, why: str, **details: Any) -> Forbidden:
@@ -120,7 +120,7 @@ class Plugin:
         return 'always' if self.configuration is None else 'if configured'
 
     def may_change(self, a: Attributes) -> bool:
-        """False if `mutate` has nothing to do for this update, which saves a copy of the object."""
+        """Whether `mutate` may change the object of this update. Returning False saves a copy of the object."""
         return True
 
     async def mutate(self, a: Attributes) -> None:

@@ -1,4 +1,6 @@
-"""Which writes a webhook or a policy is about: rules, namespace and object selectors. Pure but for namespace labels.
+"""Decides which writes match a webhook or a policy: rules, namespace and object selectors.
+
+Pure but for namespace labels.
 
 Source: apiserver pkg/admission/plugin/webhook/{predicates,rules}.
 """

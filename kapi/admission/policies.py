@@ -1,4 +1,4 @@
-"""What policies in CEL share, validating and mutating ones: which bindings hold for a write, parameters, variables.
+"""What validating and mutating CEL policies share: the bindings that match a write, parameters, and variables.
 
 Source: apiserver pkg/admission/plugin/policy/{generic,validating,mutating}.
 """
@@ -27,7 +27,7 @@ class PolicyError(CelError):
 
 @dataclass(frozen=True, slots=True)
 class Bound:
-    """A policy that a binding puts in force for the write at hand."""
+    """A policy together with a binding that matches the current write."""
 
     kind: str
     policy: Obj

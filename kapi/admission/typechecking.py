@@ -47,7 +47,7 @@ def _type_of(node: Node | None, name: str) -> Type:
 
 class TypeChecking:
     def __init__(self, find: Callable[[str, str, str], Kind | None], node: Callable[[Resource], Node]) -> None:
-        """find:  the kind of a group, version and plural."""
+        """`find` gives the kind of a group, version and plural."""
         self._find = find
         self._node = node
 

@@ -15,7 +15,10 @@ from kcore.meta.objects import Obj
 
 
 async def seen_as(a: Attributes, kind: Kind) -> Attributes:
-    """`a` with its objects as `kind`; shares warnings and annotations. Raises InternalError of a conversion webhook."""
+    """The write `a` with its objects converted to `kind`.
+
+    It shares warnings and annotations with `a`. Raises InternalError of a conversion webhook.
+    """
     if _version(kind) == _version(a.kind):
         return a
     if a.shown is not None:  # a Scale, an Eviction: it has the type that it has

@@ -1,4 +1,4 @@
-"""Audit: the policy file decides by its first matching rule, and each stage of a request becomes one line.
+"""Audit: the first matching rule of the policy file decides, and each stage of a request becomes one line.
 
 Whatever a policy says, requests that carry a Secret or a token are kept at Metadata (`secret`). Lines are buffered by
 the kernel only. Source: apiserver pkg/audit/policy, audit.k8s.io/v1.

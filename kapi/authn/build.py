@@ -1,4 +1,4 @@
-"""The authenticators of one server, in order, as its settings want them. Read `build` from top to bottom."""
+"""The authenticators of one server, in order, as its settings configure them. Read `build` from top to bottom."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keys that sign service account tokens: one private key signs, several public keys may be believed (rotation).
+"""Keys that sign service account tokens: one private key signs, several public keys are accepted (rotation).
 
 A key's id is the hash of its public half, so that every API server names the same key the same way and a verifier
 finds it in the published set. Source: pkg/serviceaccount/{jwt,openidmetadata}.go.
@@ -101,7 +101,7 @@ class FixedKeys:
 class KeyFiles:
     """Keys in files, read again when they change: a new key begins to sign without a restart.
 
-    The first private key of `signing` signs; all other keys of all files are believed.
+    The first private key of `signing` signs; all other keys of all files are accepted.
     """
 
     def __init__(self, signing: Path, others: Sequence[Path], env: Env) -> None:

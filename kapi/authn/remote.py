@@ -115,7 +115,7 @@ def from_kubeconfig(path: Path, env: Env) -> Remote:
 
 
 _context = lru_cache(8)(foreign_client)
-"""Unchanged files give the same context, so that pooled connections are used again."""
+"""A cache of TLS contexts. Unchanged files give the same context, so that pooled connections are reused."""
 
 
 def _credentials(settings: Obj, directory: Path, env: Env) -> Credentials:

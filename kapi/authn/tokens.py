@@ -65,7 +65,7 @@ class Tokens:
     env: Env
     _verified: dict[str, Obj] = field(default_factory=dict)
     _believed: KeySet | None = None
-    """The keys by which `_verified` were checked."""
+    """The keys with which the tokens in `_verified` were checked."""
 
     @property
     def keys(self) -> KeySet:

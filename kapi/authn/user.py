@@ -1,4 +1,4 @@
-"""Who a request comes from."""
+"""The identity of the user who sent a request."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from kcore.meta.podrefs import named_in
 from kcore.meta.selectors import SelectorError, parse_field_selector
 
 Ref = tuple[str, str, str, str]
-"""(node, resource, namespace, name): a pod of the node refers to it."""
+"""A reference from a node's pod to an object, as (node, resource, namespace, name)."""
 PODS = '/registry/pods/'
 LEASE_NAMESPACE = 'kube-node-lease'
 READ = frozenset({'get', 'list', 'watch'})
@@ -135,7 +135,7 @@ class NodeAuthorizer:
         return ALLOW if a.verb in verbs else NO_OPINION
 
     async def _serves(self, a: Attributes, node: str) -> bool:
-        """A node reads the LocalVolumes that are assigned to it, and writes their status."""
+        """Whether the request is a node's read of a LocalVolume assigned to it, or a write of that one's status."""
         if a.verb in {'list', 'watch'}:
             return _chosen_node(a.field_selector) == node
         if (a.verb, a.subresource) not in {('get', ''), ('patch', 'status')}:

@@ -24,7 +24,7 @@ GROUP = 'rbac.authorization.k8s.io'
 AGGREGATE = f'{GROUP}/aggregate-to-'
 AUTOUPDATE = 'rbac.authorization.kubernetes.io/autoupdate'
 METRICS_READER = 'system:aggregated-metrics-reader'
-"""The manifests of metrics-server also have this role."""
+"""The name of a default role that the manifests of metrics-server also define."""
 TABLES = ('kubernetes', 'controllers', 'kubeling')
 
 

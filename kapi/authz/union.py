@@ -12,7 +12,7 @@ from kcore.meta.gvk import Resource
 
 
 class Attributes(NamedTuple):
-    """One question: may `user` do `verb` there? `path` is set for requests that name no resource."""
+    """What to authorize: may `user` do `verb` on this resource? `path` is set for requests without a resource."""
 
     user: User
     verb: str

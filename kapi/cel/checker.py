@@ -17,7 +17,7 @@ from kapi.cel.values import TYPE_NAMES
 
 _TYPE_PARAMETERS = {'list': (DYN,), 'map': (DYN, DYN), OPTIONAL: (DYN,)}
 Mistake = tuple[int, str]
-"""An offset into the expression, and the complaint."""
+"""A type error, as its offset in the expression and its message."""
 
 
 @dataclass(slots=True)

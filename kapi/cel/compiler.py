@@ -16,7 +16,7 @@ MISTAKES_MAX = 100
 
 
 def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> Typed:
-    """The tree with its types. `libraries` are those of `kapi.cel.releases`. Raises CompileError."""
+    """Parse and type-check an expression. `libraries` are those of `kapi.cel.releases`. Raises CompileError."""
     lenient = 'extras' in libraries
     try:
         checker = Checker(parse(source, strict=not lenient), names, libraries)

@@ -40,7 +40,7 @@ _LIST_SCANS = frozenset({'isSorted', 'sum', 'max', 'min', 'indexOf', 'lastIndexO
 _TEXT_SCANS = frozenset({'lowerAscii', 'upperAscii', 'substring', 'trim', 'url'})
 _SETS = {'sets.contains': 1, 'sets.intersects': 1, 'sets.equivalent': 2}
 _FORMAT_PATTERN = 128
-"""Characters of the pattern that a named format counts as."""
+"""The pattern length, in characters, that the cost estimate assumes for a named format."""
 
 
 class Size(NamedTuple):
@@ -59,7 +59,7 @@ class Size(NamedTuple):
 
 EMPTY, ONE, UNKNOWN = Size(0, 0), Size(1, 1), Size(0, ENDLESS)
 _LOST = Decl('lost')
-"""A path that leads nowhere in the schema."""
+"""The declaration of a path that does not exist in the schema."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ class OverBudget(Exception):
 
 
 class Budget:
-    """The cost that a series of evaluations may still have."""
+    """The remaining cost budget of a series of evaluations."""
 
     def __init__(self) -> None:
         self.left = BUDGET

@@ -1,4 +1,4 @@
-"""Macros as the loops that they stand for, from which their types, their errors and their estimated cost follow.
+"""Expands macros into the loops that they stand for. Their types, errors and estimated cost follow from those.
 
 The evaluator runs macros directly. Source: cel-go parser/macro.go, ext/comprehensions.go.
 """

@@ -66,7 +66,7 @@ def _covers(a: Type, b: Type) -> bool:
 
 
 class Inference:
-    """The type variables of one expression, and what has been learnt of them."""
+    """The type variables of one expression, and the types that have been inferred for them."""
 
     def __init__(self) -> None:
         self._known: MutableMapping[str, Type] = {}
@@ -77,7 +77,7 @@ class Inference:
         return Type(str(self._count))
 
     def instance(self, t: Type, variables: dict[str, Type]) -> Type:
-        """A type of a signature, with new variables for its letters."""
+        """Instantiate a type of a signature, with fresh variables for its letters."""
         if t.variable:
             return variables.get(t.name) or variables.setdefault(t.name, self.fresh())
         return Type(t.name, tuple(self.instance(p, variables) for p in t.of)) if t.of else t

@@ -38,7 +38,7 @@ class _Context:
 
     times: int | None = 1
     uncorrelatable: str = ''
-    """This field and the one before it mean the same as in `Ruled`."""
+    """The outermost enclosing list whose elements have no old values. `Ruled` describes it and `times`."""
     in_metadata: bool = False
     """Whether the schema lies below apiVersion, kind or metadata of a resource."""
     no_defaults: str = ''

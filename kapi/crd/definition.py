@@ -16,7 +16,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path
 
 ANYTHING: Props = {'type': 'object', PRESERVE: True}
-"""Stands in for a version without a schema (status of an old object; new ones must have one)."""
+"""The schema of a version that has none. Only an old definition can lack one."""
 
 
 TERMINATING_VERBS = tuple(v for v in STANDARD_VERBS if v != 'create')

@@ -33,7 +33,7 @@ _REASONS = ('FieldValueDuplicate', 'FieldValueForbidden', 'FieldValueInvalid', '
 
 @dataclass(frozen=True, slots=True)
 class Ruled:
-    """A part of the schema that has rules."""
+    """A place in the schema that has CEL rules."""
 
     at: str
     rules: list[Props]
@@ -83,7 +83,7 @@ def _has_breaks(text: str) -> bool:
 
 
 class Compilation:
-    """The rules of one version. `stored` are the expressions that the definition had before an update."""
+    """Compiles the rules of one version. `stored` are the expressions that the definition had before an update."""
 
     def __init__(self, stored: Container[str]) -> None:
         self._stored = stored

@@ -24,7 +24,7 @@ _BESIDE_STATUS = {
     )},
     PRESERVE: 'XPreserveUnknownFields', RULES_WORD: 'XValidations',
 }  # fmt: skip
-"""What the root of a schema may have if the status is a subresource, with the names that the error uses."""
+"""The keywords that a root schema may have if the status is a subresource, with the names that the error uses."""
 
 
 def check_root(props: Props, at: str, *, has_status: bool) -> Iterator[Invalid]:

@@ -1,8 +1,8 @@
 """The definitions that the watch cache holds, as kinds in the catalog: brought up to date before every request.
 
 `sync` compares one counter when nothing changed, so any API server serves what its cache knows, with no task in
-between. A request for a kind that is not known first makes the cache fresh: whoever saw `Established` through one
-server finds the kind at every other.
+between. A request for a kind that is not known first makes the cache fresh: a client that saw `Established` through
+one server finds the kind at every other.
 """
 
 from __future__ import annotations

@@ -115,7 +115,7 @@ def _compiled(props: Props) -> RuleNode | None:
 
 
 class Evaluation:
-    """The rules on one object, which share a cost budget.
+    """One evaluation of the rules on an object. They share a cost budget.
 
     ratchet:  a rule that fails on an unchanged value is `spared`.
     sound:  the old object is known to keep all rules.

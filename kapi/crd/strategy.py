@@ -48,7 +48,7 @@ class CustomStrategy(Strategy):
         self._has_status = subresources.get('status') is not None
         self._scale = subresources.get('scale') or {}
         self._sound: set[int] = set()
-        """Digests of contents that kept all rules. Their unchanged parts need no second evaluation."""
+        """Hashes of objects that passed all rules. Their unchanged parts need no second evaluation."""
 
     @cached_property
     def _embeds(self) -> bool:

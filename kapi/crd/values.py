@@ -1,4 +1,6 @@
-"""Whether a custom resource's values fit its schema: a compiled validator says yes, a walk says exactly what is wrong.
+"""Validates a custom resource against its schema.
+
+A compiled validator accepts quickly, and a slow walk words the errors.
 
 On an update, what did not change is not held against the writer (validation ratcheting), so that a schema may become
 stricter. Sources: kube-openapi pkg/validation/{validate,errors} for the texts, apiextensions-apiserver
@@ -104,7 +106,7 @@ def json_schema(props: Props, formats: dict[str, Callable[[str], bool]]) -> dict
 
 
 def _is_odd(props: Props) -> bool:
-    """Whether the two validators might disagree, which leaves such a value to the walk."""
+    """Whether the two validators might disagree about this schema, so that only the slow walk may decide."""
     limits = [props[word] for word in ('minimum', 'maximum') if word in props]
     negated = [props['not']] if 'not' in props else []
     return (
@@ -304,7 +306,7 @@ def _key(props: Props, item: Any) -> bytes:
 
 
 def paired(props: Props, new: list[Any], old: Any) -> list[tuple[Any, Any]]:
-    """Each element with its old value. Only those of a keyed list have one."""
+    """Pair each element of a list with its old value. Only the elements of a keyed list have one."""
     if props.get(LIST_TYPE) != 'map' or not isinstance(old, list):
         return [(item, MISSING) for item in new]
     before = {_key(props, item): item for item in reversed(old)}

@@ -45,7 +45,10 @@ class Match:
                 raise ValueError(f'unknown verb {verb!r}; the verbs are {", ".join(VERBS)}')
 
     def check_names(self, known: Iterable[Resource]) -> None:
-        """Raises ValueError for a kind in the place of a resource. An unknown name may be that of a later CRD."""
+        """Raise ValueError if a kind is named in place of a resource.
+
+        An unknown name is allowed: a CRD may come later.
+        """
         plurals = {resource.kind.lower(): resource.plural for resource in known}
         for name in self.resources:
             if (plural := plurals.get(name.lower(), name.lower())) != name:

@@ -57,7 +57,7 @@ class Demand:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """What a level must have, may have, and asks for, in seats."""
+    """The least, the most and the wanted number of seats of one priority level."""
 
     lower: float
     upper: float

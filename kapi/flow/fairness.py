@@ -187,7 +187,7 @@ class Fairness:
         return level
 
     def counts(self) -> dict[str, Counter[str]]:
-        """Level → requests by what became of them: `dispatched`, or the reason why they were refused."""
+        """The number of requests of each level by outcome: `dispatched`, or the reason of their refusal."""
         found: dict[str, Counter[str]] = {}
         for s in self.stats.values():
             found.setdefault(s.level, Counter()).update({'dispatched': s.dispatched, **s.refused})

@@ -30,7 +30,7 @@ HANDS_MAX = 4_096
 
 @dataclass(slots=True, eq=False)
 class Waiting:
-    """A request in a queue."""
+    """A request that waits in a queue of a priority level."""
 
     flow: str
     width: int
@@ -75,7 +75,7 @@ class Level:
     hand: int = 8
     length_max: int = 50
     busy: int = 0
-    """Seats taken."""
+    """The number of seats in use."""
     executing: int = 0
     waiting: int = 0
     """Requests in all queues together."""

@@ -98,10 +98,10 @@ class LoopBudget:
     """The places of the current turn, and the queue for those of the next."""
 
     def __init__(self, notified: Callable[[], int]) -> None:
-        """`notified`: returns the number of watcher notifications since the start."""
+        """`notified` returns the number of watcher notifications since the start."""
         self.deadlines = Deadlines()
         self.refusals, self.arrivals, self.pieces = Line(self), Line(self), Line(self)
-        """Queues of refusals to send, connections to accept, and chunks of long responses."""
+        """The queues of refusals to send, connections to accept, and chunks of long responses."""
         self.reads = Reads(self)
         self._notified, self._notified_before = notified, notified()
         self._flow, self._company = '', COMPANY_TURNS
@@ -132,7 +132,7 @@ class LoopBudget:
         return bool(self._line or self.reads.held)
 
     def note_request(self, flow: str) -> None:
-        """A request of `flow` has come; '' for an unclassified request or a chunk of a response."""
+        """Note that a request of `flow` has arrived; '' for an unclassified request or a chunk of a response."""
         if flow != self._flow:
             self._flow, self._company = flow, COMPANY_TURNS
 

@@ -1,4 +1,4 @@
-"""How wide a request is: lists of many objects take several seats. Pure.
+"""How many seats a request takes (its width): lists of many objects take several. Pure.
 
 Source: apiserver pkg/util/flowcontrol/request (list_work_estimator). Writes are one seat wide whatever their number of
 watchers; upstream holds further seats for the time that events take, which here is spent in the turn of the loop.
@@ -14,11 +14,11 @@ from kapi.requestinfo import RequestInfo
 OBJECTS_PER_SEAT = 100
 WIDTH_MAX = 10
 WIDTH_OF_NOMINAL = 0.15
-"""A request is at most this part of its level's nominal seats wide."""
+"""The largest share of its level's nominal seats that one request may take."""
 
 
 def width_max(nominal: int, hand: int) -> int:
-    """The widest request of a level with so many seats, so that no request fills it."""
+    """The most seats that one request may take in a level of this size, so that no request fills it."""
     return max(1, min(WIDTH_MAX, math.ceil(nominal * WIDTH_OF_NOMINAL), nominal // max(hand, 1)))
 
 

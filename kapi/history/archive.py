@@ -27,7 +27,7 @@ T = TypeVar('T')
 log = structlog.get_logger('kapi.history')
 
 PARTS = 8
-"""A segment ends after this part of the size limit or of the retention."""
+"""A segment ends when it reaches 1/PARTS of the size limit or of the retention."""
 SEGMENTS_MAX = 256
 """Every start of the server adds a segment."""
 FREE_BYTES_MIN = 128 * 2**20
@@ -195,7 +195,7 @@ class Archive:
         return segments[-1].state(scopes, at) if segments else {}
 
     def _up_to(self, at: int) -> list[Segment]:
-        """The segments up to the one that knows this time: the newest that covers it, or else the one before a gap."""
+        """The segments up to the one that holds time `at`: the newest that covers it, or else the one before a gap."""
         segments = self.segments
         begun = [(n, s.span.end) for n, s in enumerate(segments, 1) if s.span.start <= at]
         covering = [n for n, end in begun if at <= end]
@@ -204,7 +204,7 @@ class Archive:
         return segments[: covering[-1] if covering else max(begun, key=itemgetter(1, 0), default=(0,))[0]]
 
     def backwards(self, scope: str, since: int, until: int) -> Iterator[Record]:
-        """Remarks or milestones, newest first."""
+        """The remarks or milestones of a scope between two times, newest first."""
         for segment in reversed(self.segments):
             if segment.span.start <= until and since < segment.span.end:
                 yield from segment.backwards(scope, since, until)

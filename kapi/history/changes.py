@@ -51,7 +51,7 @@ class Change:
     def __init__(
         self, ref: Ref, record: Record, previous: Record | None, opened: Callable[[Record], bytes | None]
     ) -> None:
-        """opened: gives a record's value in clear text, or None if its encryption key is gone."""
+        """`opened` gives a record's value in clear text, or None if its encryption key is gone."""
         self.ref, self.record, self._opened = ref, record, opened
         self._previous = previous if previous is not None and previous.type != 'deleted' else None
 

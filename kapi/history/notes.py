@@ -1,4 +1,4 @@
-"""The authors of writes, shared between API servers through the store.
+"""Shares the authors of writes between API servers, as notes in the store.
 
 Every server sees every change in its watch, but only one server saw the request. That server writes its notes in
 batches to a key of its own, which the same watch delivers to all others. It also finds them there after a crash.
@@ -27,7 +27,7 @@ OWN_WRITE = Note(SYSTEM.name)
 REQUEST: ContextVar[Note] = ContextVar('request', default=OWN_WRITE)
 """The request that the current task serves."""
 PUBLISH_S = 0.5
-"""The pause after a batch."""
+"""The pause after publishing a batch of notes."""
 KEY_TTL_S = 1200
 NOTES_MAX = 20_000
 """The limit for notes that wait for their change, and for those that wait for the store.
@@ -38,7 +38,7 @@ Beyond it, changes lose their author.
 
 class Notes:
     def __init__(self, storage: Storage, name: str) -> None:
-        """name: unique for this process; empty if no other process can read the store."""
+        """`name` must be unique to this process. It is empty if no other process can read the store."""
         self._storage = storage
         self.key = NOTES + name if name else ''
         self.by_revision: dict[int, tuple[int, tuple[str, ...]]] = {}
@@ -63,7 +63,7 @@ class Notes:
         self.by_revision = {rv: noted for rv, noted in self.by_revision.items() if rv > up_to_rv}
 
     def receive(self, value: bytes) -> list[Record]:
-        """Take in a batch from the store. Returns its remarks."""
+        """Take in a batch of notes from the store, and return the remarks in it."""
         try:
             items = msgpack.unpackb(zlib.decompress(base64.b64decode(orjson.loads(value)['notes'])), use_list=False)
             self.by_revision.update((item[0], item[1:]) for item in items if isinstance(item[0], int))

@@ -29,7 +29,7 @@ log = structlog.get_logger('kapi.history')
 
 FLUSH_S = 5.0
 FLUSH_BYTES = 2 * 2**20
-"""The queue is written after FLUSH_S, at this size, or for a query."""
+"""The queue is written when it reaches this size, after FLUSH_S, or before a query."""
 QUEUE_BYTES_MAX = 128 * 2**20
 """Beyond this the queue is dropped, which leaves a gap."""
 PROGRESS = 30 * SECOND
@@ -226,7 +226,10 @@ class Recorder(Observer):
             self._drop('this API server was not recording')
 
     async def _replay(self, saved: Span, up_to_rv: int) -> list[Queued] | None:
-        """Read missed changes from the store. Returns those not yet written; None if the store has lost some."""
+        """Read the changes that the recorder missed from the store.
+
+        Returns those not yet written, or None if the store has lost some.
+        """
         items: list[Queued] = []
         if saved.rv == up_to_rv:
             return items
@@ -251,7 +254,7 @@ class Recorder(Observer):
         return None
 
     def _dated(self, items: Iterable[Queued]) -> list[Queued]:
-        """Replayed items with the times that their notes state."""
+        """The replayed items, with the times that their notes state."""
         notes, now = self._notes.by_revision, self.now()
         return [
             (min(now, item.at if isinstance(item, Record) else notes.get(item.rv, (at,))[0]), item)

@@ -53,12 +53,12 @@ class Span(NamedTuple):
     rv: int
     """The segment is complete up to this revision."""
     gap: str
-    """Why changes are missing before the start. Empty if none are."""
+    """Why changes are missing before the segment's start. Empty if none are."""
 
 
 class Segment:
     def __init__(self, number: int, path: Path | None) -> None:
-        """path: None keeps the segment in memory."""
+        """Without a `path`, the segment is kept in memory."""
         self.number, self.path = number, path
         self.span = Span(0, 0, 0, '')
         self.size = 0
@@ -159,7 +159,7 @@ class Segment:
         return rows
 
     def _numbers(self, select: str, scope: str, *values: int) -> list[int]:
-        """The distinct values of the column `block`, in one row. `select` takes the bounds of the keys first."""
+        """The distinct block numbers that the query `select` finds. It takes the bounds of the scope's keys first."""
         bounds = scope, scope + '\U0010ffff' if scope.endswith('/') else scope
         ((found,),) = self._rows(f'SELECT json_group_array(DISTINCT block) FROM ({select})', *bounds, *values)  # noqa: S608
         return list(orjson.loads(found))

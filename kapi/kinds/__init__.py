@@ -121,7 +121,7 @@ VIRTUAL: tuple[Kind, ...] = (
     podmetrics.KIND,
     componentstatus.KIND,
 )
-"""Kinds that are answered, never stored; each needs a handler of its own."""
+"""Kinds whose objects are computed for each request and never stored. Each needs its own handler."""
 
 GOVERNING: tuple[Kind, ...] = (
     mutatingwebhookconfiguration.KIND,

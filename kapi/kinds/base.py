@@ -1,4 +1,7 @@
-"""The strategy that built-in kinds start from. It runs their checks, and spares errors that are already stored."""
+"""The base strategy of built-in kinds.
+
+It runs their checks, and tolerates errors that the stored object already has.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,9 @@ from kcore.meta.quantity import QuantityError
 
 
 class BuiltinStrategy(Strategy):
-    """Subclasses override the `check` methods and `warn`, besides `default` and `prepare`.
+    """The write strategy of a built-in kind.
+
+    Subclasses override the `check` methods and `warn`, besides `default` and `prepare`.
 
     An object may have been stored before a rule or a default existed. An update is therefore refused only for errors
     that the stored object does not have, and a default that is filled in late is not a change.
@@ -107,7 +112,7 @@ def _run(new: Obj, old: Obj | None, checks: Iterable[Callable[[Field], None]]) -
 
 
 def ensure_spec(obj: Obj) -> Obj:
-    """`spec`, created when it is missing, so that defaults have a place."""
+    """The object's `spec`, which is created if it is missing so that defaults have a place."""
     found = obj.get('spec')
     if not isinstance(found, dict):
         found = obj['spec'] = {}

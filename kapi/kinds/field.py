@@ -92,15 +92,15 @@ class Field:
         return [Entry(value, self, key) for key, value in self.value.items()] if self.value else ()
 
     def holding(self, value: Any) -> Field:
-        """The same path with another value, to check a part of a text or the key of an entry."""
+        """A cursor with the same path and another value, to check a part of a text or the key of an entry."""
         return type(self)(value, self.parent, self.key)
 
     def named(self, key: str | int) -> Field:
-        """The same value under another key, where upstream's errors misname a field."""
+        """A cursor with the same value under another key, for fields that upstream's errors misname."""
         return Field(self.value, self.parent, key)
 
     def at(self, path: str) -> Field:
-        """The same value at another path from the root."""
+        """A cursor with the same value at another path from the root."""
         above = self.parent
         while not isinstance(above, Root):
             above = above.parent
@@ -303,7 +303,7 @@ class Entry(Field):
 
 
 class Root(Field):
-    """The whole object."""
+    """The cursor on the whole object."""
 
     __slots__ = ('_old', 'errors')
 

@@ -182,7 +182,7 @@ def _tree(kind: str) -> Tree:
 
 
 def _touches(value: Any, tree: Tree, old: Obj) -> bool:
-    """Whether the value has a path of the tree. A part that `old` has too is skipped."""
+    """Whether the value has any of the tree's gated paths. A part that `old` has too is skipped."""
     for holder in value if isinstance(value, list) else (value,):
         for key in holder.keys() & tree.keys():
             part, below = holder[key], tree[key]

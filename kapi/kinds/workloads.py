@@ -16,7 +16,7 @@ MISMATCH = '`selector` does not match template `labels`'
 
 class WorkloadStrategy(BuiltinStrategy):
     parts_of_replicas: tuple[str, ...] = ('fullyLabeledReplicas', 'readyReplicas', 'availableReplicas')
-    """The counts of the status that may not exceed its `replicas`."""
+    """The status counters that may not exceed `status.replicas`."""
     ready_name = 'readyReplicas'
 
     def check_update(self, obj: Field) -> None:
@@ -40,7 +40,7 @@ class WorkloadStrategy(BuiltinStrategy):
 
 
 def check_counts(status: Field) -> None:
-    """No number at the top of a status is negative."""
+    """Require that no number at the top of a status is negative."""
     status.not_negative(*(key for key, value in (status.value or {}).items() if isinstance(value, int)))
 
 
@@ -76,7 +76,7 @@ def check_keeps_running(pod: Field, kind: str) -> None:
 
 
 def misses(selector: Field, labels: Mapping[str, str]) -> bool:
-    """Whether a valid selector does not match. `check_selector` reports an invalid one."""
+    """Whether a valid selector fails to match the labels. `check_selector` reports an invalid one."""
     try:
         return selector.given and not from_label_selector(selector.value).matches(labels)
     except SelectorError:

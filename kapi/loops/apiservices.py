@@ -30,7 +30,7 @@ from kcore.network.http import failure_text, read_all
 log = structlog.get_logger('kapi.aggregation')
 
 PROBE_INTERVAL_S = 5.0
-"""How often a remote server is asked whether it is there."""
+"""The interval at which a remote server's availability is probed."""
 PROBE_TIMEOUT_S = 5.0
 PROBE_BYTES_MAX = 4 * 1024 * 1024
 """A larger discovery document is not read."""

@@ -35,7 +35,7 @@ NAMESPACES = ('default', 'kube-system', 'kube-public', 'kube-node-lease')
 RESTORE_S = 10.0
 """A deleted default object is back within this time. As upstream, RBAC policy is restored only at a start."""
 CLAIM_TRIES, CLAIM_RETRY_S = 50, 0.1
-"""How long another server may hold the claim of the Service's address before it creates the Service."""
+"""The attempts, and the pause between them, while another server holds the claim of the Service's address."""
 API_PORT = 443
 LABELS = {'component': 'apiserver', 'provider': 'kubernetes'}
 RBAC_KINDS = {m.KIND.resource.kind: m.KIND for m in (clusterrole, clusterrolebinding, role, rolebinding)}

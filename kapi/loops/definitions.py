@@ -44,7 +44,7 @@ class Definitions:
         self._own = own
         self._registrar = registrar
         self._done: dict[str, int] = {}
-        """Key → version that needs nothing more."""
+        """For each key, the version of the definition that needs no more work."""
         self._emptying: set[str] = set()
         self._installing: set[str] = set()
         self._due: set[str] = set()

@@ -30,7 +30,7 @@ SERVICE = {'namespace': 'default', 'name': 'kubernetes'}
 
 
 async def keep(own: OwnWrites, address: str) -> NoReturn:
-    """Stay in the list of API servers, and keep the published list up to date."""
+    """Keep this server in the list of API servers, and the published list up to date."""
 
     async def refresh() -> None:
         await _renew(own, address)

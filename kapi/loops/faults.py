@@ -53,7 +53,10 @@ class Loaded:
         return (self.rule.matched - self.reported[0], self.rule.injected - self.reported[1]) if self.rule else (0, 0)
 
     def catch_up(self, obj: Obj) -> None:
-        """Take over what other servers have counted. The cache may be behind this server's last report."""
+        """Adopt the counts of other servers from the rule's status.
+
+        The cache may be behind this server's last report.
+        """
         new, self.reported = self.unreported(), max(self.reported, _counts(obj))
         if self.rule:
             self.rule.matched, self.rule.injected = _sum(self.reported, new)

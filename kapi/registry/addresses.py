@@ -37,7 +37,7 @@ PICKS_MAX = 64
 
 
 class ServiceAddresses:
-    """Hooks of the `services` registry."""
+    """Allocates and releases the cluster IPs and node ports of Services, as hooks of the registry."""
 
     def __init__(self, cache: Cache, env: Env, cidr: str, ports: range) -> None:
         self._cache = cache
@@ -188,7 +188,7 @@ class ServiceAddresses:
         return True
 
     async def show(self, key: str, service: Obj) -> None:
-        """Write the IPAddress of a claim, unless it exists."""
+        """Create the IPAddress object of a claim, unless it exists."""
         labels = {'ipaddress.kubernetes.io/ip-family': f'IPv{self.network.version}', MANAGED_BY: ALLOCATOR}
         metadata = {
             'name': key.removeprefix(IPS), 'uid': self._env.new_uid(), 'labels': labels,

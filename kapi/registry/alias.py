@@ -13,7 +13,7 @@ from kcore.meta.objects import Obj
 
 
 def stored_kind(kind: Kind) -> Kind:
-    """The kind whose rules hold and whose form is stored."""
+    """The kind in which the objects of `kind` are validated and stored."""
     return kind if kind.alias is None else kind.alias.stored
 
 

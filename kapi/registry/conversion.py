@@ -1,4 +1,4 @@
-"""What the registry asks of a kind whose objects are stored in another version than they are served in."""
+"""The interface through which the registry converts between the stored and the served version of a kind."""
 
 from __future__ import annotations
 

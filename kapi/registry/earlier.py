@@ -36,7 +36,7 @@ _WORKLOADS = frozenset({b'ControllerRevision', b'DaemonSet', b'Deployment', b'Re
 
 
 class EarlierObjects:
-    """A `Storage` above which every built-in object has the normal form and today's defaults."""
+    """A `Storage` that returns every built-in object in the normal form and with today's defaults."""
 
     def __init__(self, inner: Storage, kinds: Iterable[Kind], *, keep_templates: bool = False) -> None:
         self._inner = inner

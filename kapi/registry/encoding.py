@@ -34,7 +34,7 @@ async def encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
 
 
 def unstored(obj: Obj, kept: str) -> bytes:
-    """The value that a dry run shows. It still has the field `kept` of the metadata, which only storing removes."""
+    """The value that a dry run returns. It still has the metadata field `kept`, which only storing removes."""
     value = encode(obj)
     if not obj['metadata'].get(kept):
         return value

@@ -35,7 +35,7 @@ class Col:
     """One column of the server-side Table (`kubectl get`)."""
 
     name: str
-    """Empty for a last cell that upstream sends without a column."""
+    """The column's name; empty for a last cell that upstream sends without a column."""
     value: str | CellOf
     """The cell's source: a dotted path into the object, or a function."""
     type: str = 'string'

@@ -56,7 +56,7 @@ class _Range:
 
 
 def scope_of(kind: Kind, namespace: str, name: str | None = None) -> tuple[str, str]:
-    """(the resource's prefix, the prefix or key that a list or watch is about)."""
+    """The resource's key prefix, and the prefix or key that a list or watch covers."""
     prefix = key_prefix(kind.storage or kind.resource)
     scope = f'{prefix}{namespace}/' if namespace else prefix
     if name and '/' not in name and (namespace or not kind.resource.namespaced):
@@ -119,7 +119,7 @@ async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int
 
 
 async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
-    """A page at `rv`: the present objects, with the later changes undone."""
+    """A page at `rv` from the cache: the present objects, with the later changes undone."""
     resource, scope, matches = asked.resource, asked.scope, asked.selection.matches
     keys, entries = resource.candidates(asked.narrowed, asked.selection.filter, after), resource.entries
     earlier: dict[str, Entry | None] = {}

@@ -27,7 +27,7 @@ _ANY_FINALIZER = frozenset({
     'admissionregistration.k8s.io', 'apiextensions.k8s.io', 'apiregistration.k8s.io', 'coordination.k8s.io',
     'node.k8s.io', 'policy', 'events',
 })  # fmt: skip
-"""Groups and core resources whose finalizers need no domain, like those of custom resources."""
+"""The groups and core resources whose finalizers need no domain, like those of custom resources."""
 SUFFIX_LETTERS = 'bcdfghjklmnpqrstvwxz2456789'
 SUFFIX_LENGTH = 5
 _ENTRY_CHARS_MAX = (('manager', FIELD_MANAGER_CHARS_MAX), ('subresource', 256))
@@ -93,7 +93,7 @@ def drop_repeated_owners(obj: Obj, warnings: list[str], when: str = '') -> None:
 
 
 def repair_admitted(obj: Obj, entries: list[Obj] | None, warnings: list[str]) -> None:
-    """Undo what a mutating webhook may not do. `entries` are the managed fields before admission."""
+    """Undo the changes that a mutating webhook may not make. `entries` are the managed fields before admission."""
     drop_repeated_owners(obj, warnings, ' after mutating admission happens')
     found = obj['metadata'].get('managedFields')
     if found and found != entries and not are_entries(found):

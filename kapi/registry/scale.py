@@ -22,7 +22,7 @@ SCALES = Kind(
         Col('Age', 'metadata.creationTimestamp', 'date'),
     ),
 )
-"""How a Scale is printed; it has no place of its own in the store."""
+"""The kind by which a Scale is printed. It is never stored."""
 _REPLICAS = ('f:spec', 'f:replicas')
 
 

@@ -46,7 +46,7 @@ DELETE_ATTEMPTS_MAX = 20
 
 
 class Hooks(Protocol):
-    """What a kind needs of the store around a write (Service addresses)."""
+    """The steps that a kind runs against the store around a write, such as allocating a Service's addresses."""
 
     async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
         """Fill in and reserve; returns the keys newly reserved, to be given back if the write fails."""
@@ -58,7 +58,7 @@ class Hooks(Protocol):
 
 
 class _Finished(Exception):
-    """An update took away the last thing that a deletion waited for."""
+    """Raised when an update has removed the last thing that a deletion waited for."""
 
     def __init__(self, current: Versioned, result: Obj) -> None:
         super().__init__('finished')
@@ -67,7 +67,7 @@ class _Finished(Exception):
 
 
 class _Moved(Exception):
-    """The object changed between the decision to remove it and the removal."""
+    """Raised when the object changed between the decision to remove it and the removal."""
 
 
 class Registry:

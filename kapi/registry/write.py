@@ -97,7 +97,7 @@ class Part(Rules):
     counts_generation: bool = True
     """A change of the spec raises `metadata.generation`."""
     fields: Obj = field(default_factory=dict)
-    """All that an apply can own, as FieldsV1 with `*` for any item of a list. Empty: everything."""
+    """The fields that an apply can own, as FieldsV1 with `*` for any item of a list. Empty means all."""
 
     def endpoint(self, kind: Kind) -> Endpoint:
         return Endpoint(only=self.fields)
@@ -124,7 +124,7 @@ STATUS: Rules = _Status()
 
 @dataclass(slots=True)
 class Write:
-    """Who writes, how, and where warnings go."""
+    """The context of one write: its user, its options, and where its warnings go."""
 
     user: User
     options: WriteOptions = field(default_factory=WriteOptions)
@@ -140,7 +140,7 @@ class Write:
     admitted: bool = False
     """Admission has already run on the request's own body (a Scale, an Eviction) instead of the object."""
     replaces: bool = False
-    """The handler builds an object of its own and at most reads the stored one, so it needs no draft."""
+    """Whether the handler builds a new object and at most reads the stored one, so that it needs no draft."""
     asked: Kind | None = None
     """The kind of the URL, where that is a view of the one that is written."""
     empties: Sequence[Path] = ()
@@ -173,7 +173,7 @@ def _copy_status(new: Obj, old: Obj) -> None:
 
 
 def _copied(old: Obj, field: str, new: Obj) -> Any:
-    """A field of the old object that shares nothing with it: the new object's own, where that is the same."""
+    """A field of the old object as a value that shares nothing with it. The new object's is reused if it is equal."""
     value = old[field]
     if field in new and orjson.dumps(new[field]) == orjson.dumps(value):  # much less work than making a copy
         return new[field]

@@ -76,7 +76,7 @@ def whole_numbers(value: Any) -> Any:
 
 
 def _with_duplicates(body: bytes) -> Obj | None:
-    """The object as `Pairs` when any key is repeated in it, else None."""
+    """The body as `Pairs` if any key in it is repeated; otherwise None."""
     repeated = False
 
     def remember(pairs: list[tuple[str, Any]]) -> Obj:

@@ -33,7 +33,7 @@ _REFUSED_IF_EMPTY = {
     'io.k8s.api.autoscaling.v2.HPAScalingRules': {'policies'},
     'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps': {'dependencies'},
 }
-"""Lists and maps that are accepted where they are nil, and get a 422 where they are empty."""
+"""Lists and maps that are accepted when nil, but get a 422 when empty."""
 
 
 def normalise(node: Node, obj: Any) -> bool:
@@ -49,7 +49,7 @@ def normalise(node: Node, obj: Any) -> bool:
 
 
 def zero(node: Node) -> Any:
-    """What Go writes for a value of this type that nothing was decoded into."""
+    """The JSON that Go writes for the zero value of this type."""
     return sieve_of(node)({}) if node.type == 'object' else _ZEROS.get(node.type)
 
 

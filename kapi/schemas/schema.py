@@ -21,7 +21,7 @@ _UNMOVED_BY_NULL = frozenset({'object', 'string', 'int32', 'int64', 'number', 'b
 
 @dataclass(slots=True)
 class Findings:
-    """What a walk found; empty when the object is fine."""
+    """The errors that a walk over an object found; empty when the object is fine."""
 
     type_error: str = ''
     """The first wrong type, as the Go decoder words it."""
@@ -40,7 +40,7 @@ class Pairs(dict[str, Any]):
 
 
 class _Fatal(str):
-    """The error of a type that decodes itself. It ends the decoding, and so wins over the errors before it."""
+    """The error of a Go type with its own decoder. It ends the decoding, and so hides the errors before it."""
 
     __slots__ = ()
 

@@ -60,7 +60,10 @@ class Structural:
 
     @cached_property
     def _written(self) -> Shape:
-        """The schema for requests. Objects that were stored with more than it allows are still read whole."""
+        """The schema that applies to requests.
+
+        Objects that were stored with more than it allows are still read whole.
+        """
         text = orjson.dumps(self.props)
         if not re.search(b'"additionalProperties":[tf]', text):
             return self._shape

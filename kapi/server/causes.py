@@ -1,4 +1,4 @@
-"""The stage that attributes a write to its user and cause, and the remarks about writes that changed nothing."""
+"""The stage that attributes a write to its user and cause. It also records refused writes in the history."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def accepted(ctx: Context) -> None:
 
 
 def refused(ctx: Context, error: ApiError) -> None:
-    """Keep the refusal of an authorized write, unless it is one of the races that clients retry."""
+    """Record the refusal of an authorized write in the history, unless it is one of the races that clients retry."""
     if ctx.kind is None or ctx.info.verb not in _WRITES or ctx.info.long_running:
         return
     causes = (error.details or {}).get('causes')

@@ -25,7 +25,7 @@ from kcore.meta.objects import Obj
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """A body that is put together only as it is sent."""
+    """A response body that is assembled only as it is sent."""
 
     size: int | None
     chunks: AsyncIterator[bytes]
@@ -33,7 +33,7 @@ class Parts:
 
 @dataclass(slots=True)
 class Reply:
-    """A complete answer."""
+    """A complete response."""
 
     body: bytes | Parts
     status: int = 200

@@ -54,7 +54,7 @@ def groups_of(kinds: Iterable[Kind]) -> dict[str, dict[str, list[Kind]]]:
 
 
 class Advertised(Protocol):
-    """What discovery shows of a `kapi.server.routes.Subresource`."""
+    """The discovery entry of a `kapi.server.routes.Subresource`."""
 
     @property
     def name(self) -> str: ...

@@ -182,7 +182,7 @@ def _message(head: Head) -> RawRequestMessage:
 
 
 class Exchange:
-    """One stream as the protocol of aiohttp's request."""
+    """Presents one HTTP/2 stream as the protocol object of an aiohttp request."""
 
     def __init__(self, connection: Http2Connection, stream: Stream, loop: asyncio.AbstractEventLoop) -> None:
         self.connection, self.stream = connection, stream

@@ -41,7 +41,7 @@ ACCEPT_RETRY_S = 0.2
 _LEFT = frozenset({errno.ECONNABORTED, errno.EPROTO, errno.ECONNRESET})
 """Errors of `accept` that mean the client has left. Any other is the server's own: descriptors, memory."""
 SWEEPS = 6
-"""How often in `REQUEST_S` connections are looked at."""
+"""How many times per `REQUEST_S` the connections are checked for overdue heads."""
 
 
 class Listener(web.Server):
@@ -128,7 +128,7 @@ class Door:
         self._acceptors: Sequence[Acceptor] = ()
         self._handshakes = 0
         self._arrived: set[Incoming] = set()
-        """Accepted, but not yet owned by a transport."""
+        """Connections that are accepted, but not yet owned by a transport."""
         self._room = asyncio.Semaphore(HANDSHAKES)
 
     async def open(self, net: Network, host: str, port: int, *, shared: bool = False) -> int:
@@ -137,7 +137,7 @@ class Door:
         return self._acceptors[0].address[1]
 
     async def run(self) -> None:
-        """Let connections in, for ever."""
+        """Accept connections until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
                 for opened in self._acceptors:

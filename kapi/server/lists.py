@@ -133,7 +133,10 @@ async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> 
 
 
 def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], Obj]]:
-    """The list without items, whose last field takes them, and how an object appears in it. Raises NotAcceptable."""
+    """The empty list object, whose last field takes the items, and the function that renders an item.
+
+    Raises NotAcceptable.
+    """
     match ctx.form.transform:
         case 'Table':
             include = table.check_include(text(ctx.info.query, 'includeObject'))

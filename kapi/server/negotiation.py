@@ -37,7 +37,10 @@ class Clause:
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How to answer. `transform` is empty, Table, PartialObjectMetadata or PartialObjectMetadataList."""
+    """The negotiated form of a response.
+
+    `transform` is empty, Table, PartialObjectMetadata or PartialObjectMetadataList.
+    """
 
     media: str = JSON
     transform: str = ''

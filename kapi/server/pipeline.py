@@ -38,7 +38,7 @@ log = structlog.get_logger('kapi.request')
 Stage = Callable[[Context], Awaitable[None] | None]
 EXTRA = 'impersonate-extra-'
 REFUSED = 'refused'
-"""The flow under which connections without a known user are read."""
+"""The flow that limits the parsing of requests from connections without a known user."""
 _WIDE = frozenset({'list', 'watch', 'deletecollection'})
 
 
@@ -208,7 +208,7 @@ def _selected_name(info: requestinfo.RequestInfo) -> str:
 
 
 def negotiate(ctx: Context) -> None:
-    """Which server answers, and in which form. Raises NotAcceptable."""
+    """Decide which server serves the request, and in which form. Raises NotAcceptable."""
     ctx.remote = ctx.server.aggregator.remote_of(ctx.info.path)
     if ctx.remote is None and ctx.info.is_resource and ctx.info.subresource not in requestinfo.LONG_SUBRESOURCES:
         choose_form(ctx)

@@ -28,7 +28,7 @@ REFUSAL_BYTES_MAX = 4096
 
 class PodNetwork(RealNetwork):
     def __init__(self, net: Network, agent: upgrade.Address, namespace: str, pod: str, scheme: str) -> None:
-        """scheme: with https the agent speaks TLS to the pod."""
+        """With the `scheme` https, the agent speaks TLS to the pod."""
         self._net, self._agent, self._path = net, agent, f'/connect/{namespace}/{pod}/{scheme}'
 
     async def connect(

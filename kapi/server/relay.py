@@ -1,4 +1,4 @@
-"""Passing another server's answer on: what logs, a pod's proxy and an aggregated API server have in common."""
+"""Relays another server's response, for logs, a pod's proxy and aggregated API servers."""
 
 from __future__ import annotations
 

@@ -204,7 +204,10 @@ def _takes_gzip(ctx: Context) -> bool:
 
 
 def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
-    """A shortcut past aiohttp's response. On HTTP/2 it is sent at once. None for an unusual response."""
+    """Build a usual response without aiohttp's slower classes; None for an unusual one.
+
+    On HTTP/2 it is sent at once.
+    """
     raw, start = ctx.raw, _USUAL_STARTS.get((reply.status, reply.content_type))
     if start is None or reply.headers or ctx.warnings or not ctx.audit_id.isprintable():
         return None

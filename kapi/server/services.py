@@ -37,7 +37,10 @@ Check = Callable[[], Awaitable[str]]
 
 
 class Services:
-    """A record without behaviour. `ApiServer` fills it in, and none of its members knows about requests."""
+    """The services that requests use.
+
+    It has no behaviour: `ApiServer` fills it in, and no member knows about requests.
+    """
 
     config: ApiConfig
     env: Env

@@ -28,7 +28,7 @@ UPGRADES = frozenset({'websocket', 'spdy/3.1'})
 
 
 class Unreached(Exception):
-    """The other server did not answer."""
+    """The server to which an upgrade is relayed did not answer."""
 
 
 def wanted(raw: web.BaseRequest) -> bool:

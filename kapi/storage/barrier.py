@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from kcore import tasks
 
 GATHERED_MAX = 32
-"""The next request is held back while each event-loop iteration adds readers, until it has this many."""
+"""The next request to the store is delayed while each event-loop iteration adds readers, up to this many."""
 
 
 class Barrier:

@@ -112,7 +112,7 @@ CONFLICT_RETRIES_MAX = 20
 
 
 class Storage(Protocol):
-    """What every driver does. Prefixes end in `/`; `rv` 0 means now."""
+    """The interface of a storage driver. Prefixes end in `/`, and an `rv` of 0 means the current revision."""
 
     async def start(self) -> None: ...
 

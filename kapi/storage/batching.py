@@ -20,13 +20,13 @@ QUIET_TURNS_MAX = 8
 class WriteBatches:
     def __init__(self) -> None:
         self.backlog: Callable[[], bool] = lambda: False
-        """Whether requests wait for the server's thread."""
+        """Returns whether other requests wait for the event loop, so that a write is worth delaying for a batch."""
         self._waiting: dict[str, asyncio.Future[None]] = {}
         self._check: asyncio.Handle | None = None
         self._quiet_turns = 0
 
     async def join(self, key: str) -> None:
-        """Returns when the write of this key should be sent."""
+        """Wait until the write of this key should be sent."""
         if key in self._waiting or len(self._waiting) >= WRITES_MAX:
             self._release()  # of two writes of one key, one would fail
         if self._waiting or self.backlog():

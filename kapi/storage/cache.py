@@ -74,7 +74,7 @@ class Observer:
         """The cache has missed events and has read everything again."""
 
     def wrote(self, stored: Versioned, replaced: bytes | None) -> None:
-        """The current task made this write. `replaced` is the value before an update."""
+        """Called after a write, in the task that made it. `replaced` is the value before an update."""
 
 
 class Cache:
@@ -111,7 +111,10 @@ class Cache:
         await self.storage.close()
 
     def copy_from(self, other: Cache) -> None:
-        """Instead of the first load: take the objects and the history of a cache whose store has the same past."""
+        """Load the objects and the history from another cache whose store has the same past.
+
+        This replaces the first load.
+        """
         self._base, self.revision = other._base, other.revision
         for prefix, theirs in other._resources.items():
             mine = self.resource(prefix)

@@ -110,7 +110,7 @@ class Entry:
         return found
 
     def served_as(self, view: object) -> Entry | None:
-        """What `keep_served` kept under this view."""
+        """The converted entry that `keep_served` stored for this view, if any."""
         served = self._served
         return None if served is None or view not in served else served[view] or self
 
@@ -124,7 +124,7 @@ class Entry:
         served[view] = None if entry is self else entry
 
     def shed(self) -> None:
-        """Free what can be made from the text again: a newer version has taken this one's place."""
+        """Free the forms that can be rebuilt from the text, because a newer version has replaced this one."""
         self._obj = self._views = self._labels = self._fields = None
         for entry in (self._served or {}).values():
             if entry is not None:

@@ -20,7 +20,7 @@ HISTORY_BYTES_MAX = 64 * 1024 * 1024
 
 @dataclass(slots=True)
 class Total:
-    """Bytes held by all histories of a cache."""
+    """The size of all histories of a cache together, and its limit."""
 
     limit: int
     size: int = 0
@@ -53,7 +53,7 @@ class History:
         self._count(-oldest.size)
 
     def restart(self, floor: int) -> None:
-        """Everything is forgotten; the history begins anew after `floor`."""
+        """Forget all changes, and begin the history anew after `floor`."""
         self._events.clear()
         self._count(-self.size)
         self.floor = floor

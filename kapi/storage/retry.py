@@ -17,7 +17,10 @@ DeleteIf = Callable[[Versioned], Awaitable[int | None]]
 
 
 async def update_loop(key: str, change: Change, origin: Versioned | None, read: Read, put_if: PutIf) -> Versioned:
-    """Raises KeyMissing (from `read`), RevisionConflict, and whatever `change` raises on a fresh value."""
+    """Read, change and conditionally write a key, until the write succeeds.
+
+    Raises KeyMissing (from `read`), RevisionConflict, and whatever `change` raises on a fresh value.
+    """
     current, fresh = (origin, False) if origin is not None else (await read(key), True)
     for _ in range(CONFLICT_RETRIES_MAX):
         try:
@@ -49,7 +52,10 @@ async def update_loop(key: str, change: Change, origin: Versioned | None, read: 
 async def delete_loop(
     key: str, check: Check | None, origin: Versioned | None, read: Read, delete_if: DeleteIf
 ) -> Versioned:
-    """Raises KeyMissing (from `read`), RevisionConflict, and whatever `check` raises on a fresh value."""
+    """Read, check and conditionally delete a key, until the deletion succeeds.
+
+    Raises KeyMissing (from `read`), RevisionConflict, and whatever `check` raises on a fresh value.
+    """
     current, fresh = (origin, False) if origin is not None else (await read(key), True)
     for _ in range(CONFLICT_RETRIES_MAX):
         try:

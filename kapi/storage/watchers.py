@@ -27,7 +27,7 @@ WATCH_BUFFER_BYTES_MAX = 64 * 1024 * 1024
 WAKES_MIN, WAKES_MAX = 16, 128
 """The least and the most members of large groups that one event-loop iteration wakes."""
 BATCH_EVENTS = 64
-"""More than WAKES_MIN are woken when members would otherwise fall behind by more events."""
+"""More than WAKES_MIN members are woken when they would otherwise fall behind by more than this many events."""
 
 Matches = Callable[[Entry], bool]
 
@@ -145,7 +145,7 @@ def wake(waiters: Iterable[asyncio.Future[None]]) -> None:
 
 
 def _transition(matches: Matches, event: CacheEvent) -> EventType | None:
-    """What the change is to a watcher that sees only matching objects."""
+    """The event type that a watcher with this selector sees for a change; None if it sees nothing."""
     if event.type == 'ADDED':
         return 'ADDED' if matches(event.entry) else None
     if event.type == 'DELETED':
@@ -182,7 +182,7 @@ class Hub:
         self._staged: dict[tuple[Route, Filter | None], list[Delivery]] = {}
         self._due: deque[asyncio.Future[None]] = deque()
         self._owed = 0
-        """Wake-ups that are needed to keep up with the events."""
+        """The number of watchers that must be woken to keep up with the events."""
 
     def __len__(self) -> int:
         return len(self.everyone())

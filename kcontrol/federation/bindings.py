@@ -46,12 +46,12 @@ def shares_in(spec: Obj, field: str = 'clusters') -> Shares:
 
 
 def running(spec: Obj) -> Shares:
-    """What the members run now: their shares, or more while a share moves."""
+    """The replicas that the members run now: their shares, or more while a share moves."""
     return shares_in(spec, 'requiredIn') | shares_in(spec) | shares_in(spec, 'evicting')
 
 
 def frozen(spec: Obj, records: Mapping[str, Obj]) -> Obj:
-    """The same placement, without the members that leave."""
+    """The same placement, without the members that are leaving."""
     staying = [e for e in spec.get('clusters', ()) if e['name'] in records and not deleting(records[e['name']])]
     passing = ('requiredIn', 'evicting', 'evictAt', 'inputs')
     return {key: value for key, value in spec.items() if key not in passing} | {'clusters': staying}

@@ -22,12 +22,12 @@ from kcore.tasks import start_essential
 
 WORKERS = 4
 CONTAINERS = frozenset({'namespaces', 'customresourcedefinitions.apiextensions.k8s.io'})
-"""Never deleted: the member's own objects would go with them."""
+"""Resources whose copies are never deleted, because the member's own objects would go with them."""
 FOREIGN = 'an object of this name exists that the federation did not create'
 
 Observer = Callable[['Member', Resource, Obj | None, Obj | None], None]
 HubNamespace = Callable[[str, str], tuple[Obj | None, bool]]
-"""By member and name: the hub's namespace, and whether a policy places it in that member as a template."""
+"""Gives the hub's namespace for a member and a name, and whether a policy places it there as a template."""
 
 
 class Member:
@@ -56,7 +56,7 @@ class Member:
                     start_essential(group, f'writer for {self.name}', work(self._queue, self._reconcile))
 
     def watch(self, resource: Resource, fields: str = '') -> Informer:
-        """The member's objects of a kind. The watch starts at the first call."""
+        """The informer of the member's objects of a kind. The watch starts at the first call."""
         return self._observe(self._informers.get(resource, field_selector=fields), self._on_object)
 
     def labelled(self, resource: Resource) -> Informer:
@@ -121,7 +121,7 @@ class Member:
             self._queue.add_after(ref, RETRY_CAP_S)
 
     async def _align(self, name: str, *, needed: bool) -> str:
-        """Give a namespace that the hub has made the hub's labels. Returns why it must not get copies.
+        """Give a namespace that the hub has created the hub's labels. Returns why it must not get copies, if so.
 
         needed: a copy is about to be written into it.
         """

@@ -25,7 +25,10 @@ class Unschedulable(Exception):
 
 
 def tolerated_s(placement: Obj, member: Obj, now: datetime, *, placed: bool) -> float:
-    """How much longer the member may hold the object. placed: it holds it now."""
+    """How much longer the member's taints are tolerated for the object.
+
+    `placed` says whether the member holds it now.
+    """
     tolerations, ready = placement.get('clusterTolerations', ()), get_condition(member, 'Ready')
     if ready is None or deleting(member):
         return 0

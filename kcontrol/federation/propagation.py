@@ -54,7 +54,7 @@ Records = dict[str, Obj]
 
 class Propagation:
     def __init__(self, hub: Hub, shared: InformerSet) -> None:
-        """shared: the caches of the other controllers."""
+        """`shared` holds the caches of the other controllers."""
         self._hub, self._c, self._shared = hub, hub.c, shared
         self.queue: WorkQueue[str] = WorkQueue(hub.c.env, base_s=0.05, cap_s=RETRY_CAP_S)
         self.kinds: dict[str, Resource] = {}

@@ -1,4 +1,4 @@
-"""The loop behind each queue of the hub."""
+"""The worker loop that reconciles the keys of each of the hub's queues."""
 
 from __future__ import annotations
 

@@ -33,9 +33,9 @@ class Cache:
         self.workloads, self.volumes = Workloads(), Volumes()
         self.tallies = Tallies(self._table, self.pods, self.namespaces)
         self._deadlines: OrderedDict[str, float] = OrderedDict()
-        """When assumptions lapse, earliest first."""
+        """The times at which assumed pods expire, earliest first."""
         self._homeless: PodsByNode = {}
-        """Pods of nodes that are not known."""
+        """The pods whose node is not in the cache, by node name."""
         self._nominees: dict[str, PodInfo] = {}
 
     @property

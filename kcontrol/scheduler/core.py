@@ -116,9 +116,9 @@ class Core:
         """By pending pod: the hash of its last reported verdicts, and when they are due again."""
         self._budgets: dict[str, Budget] = {}
         self._unsettled: dict[str, tuple[PodInfo, float]] = {}
-        """Placed pods whose claims are being bound, and until when; infinity while that is being asked for."""
+        """Placed pods whose claims are being bound, each with its deadline, which is infinite during the write."""
         self._deadlines: list[tuple[float, str]] = []
-        """A heap of those times with their uids. It may hold outdated entries."""
+        """A heap of the deadlines in `_unsettled`, with their uids. It may hold outdated entries."""
         self._settled: deque[Bind | Failure] = deque()
 
     def next(self) -> Decision | None:
@@ -240,7 +240,7 @@ class Core:
             self._wake()
 
     def unbound(self, pod: PodInfo) -> None:
-        """The binding certainly did not happen: the pod goes back into the queue, if it still wants a node."""
+        """Queue the pod again if it still needs a node, because its binding certainly did not happen."""
         self._forget_volumes(pod.uid)
         if pod.uid in self.cache.assumed:
             self._happened(Happening.POD_DELETE, self.cache.remove(pod.uid))

@@ -51,7 +51,7 @@ class Rejection(NamedTuple):
     reasons: tuple[str, ...]
     """The reasons as Events show them, where they are counted over nodes."""
     helpless: bool = False
-    """Removing pods from the node would not help."""
+    """Whether the rejection would stand even if pods were removed from the node."""
 
 
 Rejections = Mapping[Rejection, NodeSet]
@@ -67,9 +67,9 @@ class Filter(NamedTuple):
     check: Callable[[NodeInfo], Rejection | None] | None = None
     """The whole verdict on one node. Required if it depends on pods: preemption passes copies with other pods."""
     undecided: NodeSet = 0
-    """Nodes for which only `check` knows the verdict. The search checks no more of them than it needs."""
+    """The nodes whose verdict only `check` can give. The search checks no more of them than it needs."""
     foremost: Rejections = MappingProxyType({})
-    """A part of `rejected` that messages report in preference to the reasons of earlier plugins."""
+    """The part of `rejected` that messages report in preference to the reasons of earlier plugins."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ class NodeInfo:
     images: Mapping[str, int]
     """The size in bytes of each image on the node, by name."""
     slot: int = field(default=0, compare=False)
-    """Its place in the `NodeTable`."""
+    """The node's position in the `NodeTable`."""
     pods: dict[str, PodInfo] = field(default_factory=dict, compare=False)
     """The node's pods by uid, assumed ones included."""
     used: Amounts = field(default_factory=dict, compare=False)

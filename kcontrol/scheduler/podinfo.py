@@ -82,7 +82,10 @@ class PodInfo(NamedTuple):
         return self._replace(nominated=node)
 
     def unchanged_in(self, obj: Obj) -> PodInfo | None:
-        """This placed pod with its newer version `obj`, unless that needs parsing. Most updates need none."""
+        """This placed pod with its newer version `obj`; None if that must be parsed again.
+
+        Most updates need no parsing.
+        """
         meta = obj['metadata']
         same = (
             (meta.get('labels') or {}) == self.labels

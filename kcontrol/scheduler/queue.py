@@ -39,7 +39,7 @@ class Entry:
     hints: Sequence[Mapping[Happening, Hint]] = ()
     """The queueing hints of the plugins that rejected the pod."""
     turn: int = 0
-    """Increases with each change of place: heap items of an earlier turn are stale."""
+    """A counter that increases whenever the pod moves to another queue. Heap items with an older one are stale."""
 
 
 class SchedulingQueue:

@@ -24,7 +24,7 @@ DEMANDS_MAX = 1_024
 
 
 class Demand(NamedTuple):
-    """The most that a pod uses at any one moment."""
+    """The most resources that a pod uses at any one moment."""
 
     requests: Amounts
     """The pod's requests: only positive amounts, and 1 of `pods`."""

@@ -24,7 +24,7 @@ VIEWS_MAX = 16
 
 
 class Question(NamedTuple):
-    """Pods that match all of `selectors`; with `living`, only those not being deleted (topology spread)."""
+    """Selects the pods that match all of `selectors`; with `living`, only those not being deleted (topology spread)."""
 
     selectors: tuple[PodSelector, ...]
     living: bool = False
@@ -51,7 +51,7 @@ class Domains:
         self.column = Column()
         """For each node, the count of its domain."""
         self._behind: dict[str, int] = {}
-        """The counts that `column` still has for changed values."""
+        """For each changed label value, the old count that `column` still has."""
 
     def add(self, node: NodeInfo, amount: int) -> None:
         value = node.labels.get(self.key)

@@ -10,7 +10,7 @@ from kcontrol.scheduler.nodeset import members, refine, regroup
 from kcore.contracts.causes import Verdict
 
 NAMED = (200, 50, 10, 1)
-"""How many nodes of a group are named: the first number with which the text fits."""
+"""The numbers of nodes that a group may name. The first one with which the text fits is used."""
 TEXT_CHARS_MAX = 6_000
 """The verdicts travel in a header. Beyond this, groups name fewer nodes, and then the smallest groups are left out."""
 

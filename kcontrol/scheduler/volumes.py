@@ -42,7 +42,7 @@ NO_VOLUME = 'node(s) unavailable due to one or more pvc(s) bound to non-existent
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """What has to be written, and to come true, before a pod can be bound to a node."""
+    """The volume bindings and provisioning that must complete before a pod can be bound to a node."""
 
     node: str
     bind: tuple[tuple[Obj, Obj], ...] = ()
@@ -128,7 +128,7 @@ class Volumes:
         self._chosen: dict[str, dict[str, Choice]] = {}
         """The choices for pods that are not bound yet, by the key of each of their claims and then by the pod's uid."""
         self._taken: Counter[str] = Counter()
-        """The names of the volumes in those choices."""
+        """The names of the volumes that the choices in `_chosen` have taken."""
 
     def obstacle(self, pod: PodInfo) -> str:
         """Why no node whatever will do; empty when that depends on the node."""
@@ -162,7 +162,7 @@ class Volumes:
         self._taken.update(name_of(volume) for volume, _ in choice.bind)
 
     def forget(self, pod: PodInfo) -> None:
-        """Undo `choose`."""
+        """Forget the volume choices that `choose` recorded for the pod."""
         for key in _claim_keys(pod):
             choice = self._chosen[key].pop(pod.uid)
             if not self._chosen[key]:

@@ -55,7 +55,7 @@ class _Call:
     """A write's sequence number; 0 for a read; minus the session's number for the write that opens it."""
     session: int = 0
     guarded: bool = False
-    """A compare-and-swap of one key: it may wait for its turn at the leader."""
+    """Whether the call is a compare-and-swap of one key, which may wait for its turn at the leader."""
     tries: int = 0
     error: StoreError | None = None
     """Why the last try failed."""

@@ -81,7 +81,7 @@ class Connector:
         self._avoided: tuple[str, int] | None = None
         """The endpoint that failed last."""
         self._leaderless = False
-        """The member knew no leader at the last check."""
+        """Whether the connected member knew no leader at the last check."""
         self._problem = ''
         """The certificate or the foreign cluster behind the last failure to connect, if any."""
 
@@ -138,7 +138,7 @@ class Connector:
                 self._hooks.disconnected()
 
     async def _dial(self, target: tuple[str, int]) -> ClientLink:
-        """A ready connection."""
+        """Connect to an endpoint, and return the connection once it is ready."""
         async with asyncio.timeout(DIAL_TIMEOUT_S):
             _, protocol = await self._env.net.connect(
                 lambda: ClientLink(self._hooks.message), target[0], target[1], tls=self._tls and self._tls()

@@ -26,7 +26,7 @@ _TYPES = ('delete', 'put')
 
 
 class Owner(Protocol):
-    """The client, as its streams use it."""
+    """The interface that a watch stream needs of its client."""
 
     deadline_s: float
 
@@ -96,7 +96,7 @@ class WatchStream:
         self.fail(Stopped('the watch was closed'))
 
     def follow(self, on_batch: Callable[[WatchBatch], None], on_end: Callable[[StoreError], None]) -> None:
-        """Hand over what comes by callbacks instead of iteration: no task has to wake up for it.
+        """Deliver batches to callbacks instead of by iteration, so that no task has to wake up for them.
 
         `on_end` gets the error that iteration would raise. Neither may block or raise; they run while bytes are read.
         """

@@ -51,14 +51,14 @@ READERS_MAX = 1024
 """Slots for read transactions. A member needs one per peer and backup, so this is never reached."""
 
 Change = Callable[[lmdb.Transaction, Summary], Awaitable[Summary]]
-"""Changes the tables that the summary describes, and returns their new summary."""
+"""A function that changes the tables in a transaction, and returns their new summary."""
 
 
 class LmdbBackend:
     """One LMDB environment in `directory`. Any method may raise Corrupt."""
 
     def __init__(self, directory: Path, *, converting: Callable[[], None] = lambda: None) -> None:
-        """converting: see `files.prepare`."""
+        """`converting` is called just before a converted file replaces the old one; see `files.prepare`."""
         self.converted = files.prepare(directory, converting)
         """Whether this start converted the tables from a version without checksums."""
         self.on_damage: Callable[[Corrupt], None] = lambda error: None

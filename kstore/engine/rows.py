@@ -25,9 +25,9 @@ NAMES = (*(table.name.lower().encode() for table in Table), SUMMARY)
 
 _CRC = Struct('<I')
 _SOUND = crc32c(_CRC.pack(0))
-"""The CRC of any bytes that are followed by their own."""
+"""The CRC that any bytes have when their own CRC is appended."""
 _ROW = 1 << 32
-"""A digest is the sum of the rows' CRCs, plus this for each row."""
+"""The weight of one row in a digest, which is the sum of the rows' CRCs plus this for each row."""
 _SUMMARY = Struct(f'>BQ{len(Table)}q')
 
 Databases = Sequence['lmdb._Database']
@@ -102,7 +102,7 @@ class Rows:
         return None
 
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records:
-        """See `kstore.engine.layers.Backend.scan`."""
+        """The verified records with start <= key < end, in ascending order."""
         if start:
             self.get(table, start)  # verifies the place where the scan begins
         whole, digest, previous = not start and end is None, 0, b''

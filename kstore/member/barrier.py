@@ -20,7 +20,7 @@ class ReadBarrier:
     """The linearizable reads that wait at one member."""
 
     def __init__(self, node: Node, clock: Clock, timeout_s: float, wake: Callable[[], None]) -> None:
-        """wake: starts the router's sweeps."""
+        """`wake` starts the router's sweeps."""
         self._node = node
         self._now = clock.monotonic
         self._timeout_s = timeout_s
@@ -28,7 +28,7 @@ class ReadBarrier:
         self._loop = asyncio.get_running_loop()
         self._scheduled = self._in_round = False
         self.waiting: list[tuple[Passed, float]] = []
-        """Callers without a round, and their deadlines."""
+        """The readers that have no read round yet, with their deadlines."""
         self.failed = 0
 
     def read(self, ready: Passed) -> None:

@@ -85,7 +85,7 @@ class Outbox:
 
 
 class Handler(Protocol):
-    """The member, as connections see it."""
+    """The interface that a connection needs of its member."""
 
     hub: Hub
     store: Store
@@ -109,7 +109,7 @@ class Connection(asyncio.Protocol):
     """One accepted connection, from a client or a peer."""
 
     def __init__(self, handler: Handler, dispatch: Callable[[Connection, list[Any]], None]) -> None:
-        """dispatch: serves a request `[id, op, ...]`. A StoreError that it raises becomes the reply."""
+        """`dispatch` serves a request `[id, op, ...]`. A StoreError that it raises becomes the reply."""
         self._dispatch = dispatch
         self._handler = handler
         self._reader = FrameReader(HELLO_BYTES_MAX)
@@ -122,7 +122,7 @@ class Connection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._stuck = False
         self.writable = False
-        """Whether events may be added; False while the client does not read."""
+        """Whether events may be queued; False while the client does not read."""
         self.peer = 0
         """Member id of the other side; 0 for a client."""
         self.name = ''

@@ -25,7 +25,7 @@ from kstore.state.fsm import StoreFsm
 HELD_MAX = 10_000
 """Swaps that may wait, over all keys; more are proposed at once."""
 RELEASE = 1
-"""Losers that are answered at a time, where few wait."""
+"""How many failed swaps are answered at a time when few wait."""
 RELEASE_SHARE = 16
 """For every this many waiting swaps, one more loser is answered at a time."""
 PACE_S = 0.002
@@ -44,12 +44,12 @@ class _Line:
         self.key = key
         self.held: deque[Ticket] = deque()
         self.busy = False
-        """A swap is under way."""
+        """Whether a swap of the key is in flight."""
         self.deciding = False
         self.in_round = False
-        """A read round is under way."""
+        """Whether a read round for this line is in flight."""
         self.arrived = 0
-        """Tickets that ever waited here."""
+        """The number of tickets that ever waited in this line."""
         self.proven = 0
         """How many of the `arrived` tickets came before a completed read round."""
         self.timer: asyncio.TimerHandle | None = None

@@ -129,7 +129,7 @@ def _histogram(name: str, text: str, found: Buckets) -> Metric:
 
 
 class Probes:
-    """The three handlers."""
+    """The handlers of `/health`, `/ready` and `/metrics`."""
 
     def __init__(self, member: Member) -> None:
         self._member = member

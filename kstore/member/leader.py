@@ -32,7 +32,7 @@ class Leader:
         barrier: ReadBarrier,
         services: Mapping[int, Service],
     ) -> None:
-        """services: the handlers of all operations other than writes."""
+        """`services` holds the handlers of all operations other than writes."""
         self._node = node
         self._space = space
         self._tickets = tickets

@@ -22,7 +22,7 @@ from kstore.state.fsm import StoreFsm
 from kstore.wire import Op, pack, success
 
 LEASE_TICK_S = 0.1
-"""Expiry is looked at no more often: a lease ends this much late at most, plus a commit."""
+"""The shortest interval between checks for expired leases. A lease ends at most this late, plus a commit."""
 CHECKPOINT_S = 1.0
 """The interval at which leases are considered for checkpoints.
 

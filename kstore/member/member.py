@@ -68,7 +68,7 @@ class Member:
         self.members: dict[int, str] = {}
         """Address of every member, this one included."""
         self._newcomers: dict[int, tuple[str, int]] = {}
-        """Peers that say that they have joined, until this member's own log tells of them."""
+        """Peers that say that they have joined, until this member's own log confirms it."""
         self.peers = Peers(self._hello, {}, env)
         self._members_changed()
         ticks = config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks

@@ -36,7 +36,7 @@ class Router:
         clock: Clock,
         pending: asyncio.Event,
     ) -> None:
-        """pending: set when a ticket or a read starts to wait."""
+        """`pending` is set when a ticket or a read starts to wait."""
         self._node = node
         self._peers = peers
         self._leader = leader

@@ -29,7 +29,7 @@ class Space:
     """The space alarms of one member."""
 
     def __init__(self, quota_bytes: int) -> None:
-        """quota_bytes: 0 for none."""
+        """A `quota_bytes` of 0 means no quota."""
         self.quota_bytes = quota_bytes
         self.used_bytes = 0
         self.over_quota = False

@@ -23,7 +23,7 @@ INFLIGHT_BYTES_MAX = 128 * 1024 * 1024
 """Bytes of commands in flight at one member; a write beyond that is refused as Overloaded."""
 
 Respond = Callable[[bytes], None]
-"""Takes a packed result, once."""
+"""A callback that takes the packed result of a request, once."""
 
 
 @dataclass(eq=False, slots=True)
@@ -60,7 +60,7 @@ class Tickets:
     """Counts the open tickets of a member, and holds those that wait for another attempt."""
 
     def __init__(self, clock: Clock, timeout_s: float, wake: Callable[[], None]) -> None:
-        """wake: starts the router's sweeps."""
+        """`wake` starts the router's sweeps."""
         self._now = clock.monotonic
         self._timeout_s = timeout_s
         self._wake = wake

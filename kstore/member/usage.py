@@ -33,7 +33,7 @@ METRICS_DEPTH = 2
 METRICS_PREFIXES_MAX = 20
 """The most prefixes in `/metrics`, where each stays a time series for ever."""
 REST = b''
-"""Stands for all prefixes that are not named."""
+"""The prefix under which all unlisted prefixes are summed."""
 
 
 class Use(NamedTuple):

@@ -63,7 +63,7 @@ class Hasher:
         start_detached('hash', self._answer(revision or self._store.revision, respond))
 
     def serve(self, ticket: Ticket) -> None:
-        """Answer a follower. Raises Overloaded."""
+        """Answer a follower's request for the checksum at a revision. Raises Overloaded."""
         self.compute(ticket.body, lambda result: self._tickets.finish(ticket, result))
 
     async def _answer(self, revision: int, respond: Respond) -> None:
@@ -79,7 +79,7 @@ class Verifier:
     """Compares a follower's checksum with the leader's."""
 
     def __init__(self, store: Store, node: Node, router: Router, interval_s: float, advice: str) -> None:
-        """interval_s: 0 for never. advice: how this member is repaired."""
+        """An `interval_s` of 0 turns comparisons off. `advice` says how to repair this member."""
         self._store = store
         self._node = node
         self._router = router
@@ -93,7 +93,7 @@ class Verifier:
         """Comparisons that found no difference."""
 
     async def run(self) -> NoReturn:
-        """Compare until cancelled."""
+        """Compare checksums with the leader at intervals, until cancelled."""
         while True:
             await asyncio.sleep(SOON_S if self.urgent else self._interval_s or 3_600.0)
             if self._interval_s and not self._node.is_leader and self._node.leader_id:
@@ -104,7 +104,7 @@ class Verifier:
                     log.info('contents were not compared', err=str(e))
 
     async def check(self) -> None:
-        """Compare once. Raises StoreError when that is not possible now."""
+        """Compare checksums with the leader once. Raises StoreError when that is not possible now."""
         revision = self._store.revision
         mine = await content_hash(self._store, revision)
         answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()

@@ -21,7 +21,7 @@ WATCHES_MAX = 10_000
 
 
 class Outlet(Protocol):
-    """What the watches need of their connection."""
+    """The interface that the watches need of their connection."""
 
     writable: bool
 
@@ -50,7 +50,7 @@ class Subscription:
         self._outlet = outlet
         self.watches: set[int] = set()
         self.behind = 0
-        """First revision not sent; 0 while up to date."""
+        """The first revision that was not sent to this subscription; 0 while it is up to date."""
         self.feed = hub.join(scope, self)
 
     def deliver(self, frames: bytes, first: int) -> None:
@@ -132,7 +132,7 @@ class Watches:
         self.requested.clear()
 
     def restart(self, published: int) -> None:
-        """A snapshot replaced the state: all watches continue from history after `published`."""
+        """Resume all watches from history after `published`, because a snapshot has replaced the state."""
         for subscription in self._subscriptions.values():
             subscription.behind = subscription.behind or published + 1
         self._schedule()

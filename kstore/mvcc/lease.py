@@ -83,7 +83,7 @@ class LeaseClock:
         self._deadlines: dict[int, float] = {}
         self._heap: list[tuple[float, int]] = []
         self.on_the_way: set[int] = set()
-        """Leases whose checkpoint is proposed and not yet on record."""
+        """The leases whose checkpoint is proposed but not yet committed."""
 
     def promote(self, book: LeaseBook, now: float) -> None:
         """Start every lease's clock at its remaining time, because this member has become the leader."""

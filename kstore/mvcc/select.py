@@ -1,4 +1,4 @@
-"""What a range keeps and in which order, and quick looks into packed key-values."""
+"""Filtering and sorting of ranges, and quick reads of packed key-values."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ _HEAD = 13  # of a log record: the log key of the version before (12), then 1 fo
 
 
 class Place(NamedTuple):
-    """Where a key's newest version is, and all of it but the value."""
+    """The position of a key's newest version, with all its fields but the value."""
 
     create: int
     mod: int
@@ -74,7 +74,7 @@ class RangeResult(NamedTuple):
     kvs: list[bytes]
     """Packed key-values."""
     cut: bool
-    """RANGE_BYTES_MAX, not the limit, ended the list."""
+    """Whether RANGE_BYTES_MAX, rather than the query's limit, ended the list."""
 
     def encode(self) -> bytes:
         head = pack(self.revision) + pack(self.total) + pack(self.more)
@@ -237,11 +237,11 @@ class Store:
         return self.engine.scan(table, key, None if end == NO_END else end)
 
     def _now(self, query: RangeQuery) -> Iterator[bytes]:
-        """Log keys of the newest versions."""
+        """The log keys of the newest versions in a range."""
         return (raw[8:20] for _, raw in self._raw_places(Table.KEYS, query.key, query.end))
 
     def _past(self, query: RangeQuery) -> Iterator[bytes]:
-        """Log keys of the versions at an old revision."""
+        """The log keys of a range's versions at an old revision."""
         limit = _U64.pack(query.revision)
         live = self._raw_places(Table.KEYS, query.key, query.end)
         dead = self._raw_places(Table.DEAD, query.key, query.end)

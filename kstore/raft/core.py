@@ -60,14 +60,14 @@ class RaftConfig:
 
 
 class Stored(NamedTuple):
-    """What a member found on its disk."""
+    """The state that a member found on its disk at the start."""
 
     hard_state: HardState
     snapshot: SnapshotMeta
     """Where the log begins."""
     entries: Sequence[Entry]
     applied: int = 0
-    """The state machine holds everything up to here."""
+    """The index of the last entry that the state machine has applied."""
 
 
 class ReadIndex(NamedTuple):
@@ -112,7 +112,7 @@ class Ready:
 
 @dataclass(slots=True)
 class _Open:
-    """A Ready whose write is not confirmed."""
+    """A Ready whose write is not yet confirmed."""
 
     epoch: int
     last: int
@@ -122,7 +122,7 @@ class _Open:
 
 
 class RaftCore:
-    """One member. Not thread-safe; no call blocks. Invariant: `term` never decreases, one vote per term."""
+    """One member's Raft core. Not thread-safe; no call blocks. Invariant: `term` never decreases, one vote per term."""
 
     def __init__(self, config: RaftConfig, stored: Stored, rng: random.Random) -> None:
         """Start from the stored state. Raises LogCorrupt when that contradicts itself."""
@@ -254,7 +254,7 @@ class RaftCore:
             self.hasten()
 
     def hasten(self) -> None:
-        """Campaign within a few ticks."""
+        """Shorten the election timeout, so that this member campaigns within a few ticks."""
         soon = self.elapsed + self._rng.randint(1, max(2, self.config.election_ticks // 3))
         self.election_timeout = min(self.election_timeout, soon)
 
@@ -382,11 +382,11 @@ class RaftCore:
         return self.config.check_quorum and self.leader != NO_ONE and self.elapsed < self.config.election_ticks
 
     def post(self, m: Message) -> None:
-        """Send as soon as possible."""
+        """Queue a message to be sent as soon as possible."""
         self._now.append(m)
 
     def post_durable(self, m: Message) -> None:
-        """Send once everything up to now is on disk."""
+        """Queue a message to be sent once everything so far is on disk."""
         last = self._durable[-1] if self._durable else None
         if (
             last is not None

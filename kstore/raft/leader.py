@@ -41,7 +41,7 @@ class _Read(NamedTuple):
 
 
 class Leading:
-    """The leader's view of its term."""
+    """The state of a leader during its term."""
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
@@ -55,7 +55,7 @@ class Leading:
         self.until_heartbeat = core.config.heartbeat_ticks
         self._heartbeat_due = False
         self.deferred = False
-        """Messages to a follower that is not patient wait for `release`."""
+        """Whether messages to a follower that serves watches are waiting for `release`."""
         self._round = 0
         """Newest read round; a heartbeat carries it, the answer confirms it and all before it."""
         self._round_sent = 0
@@ -86,7 +86,7 @@ class Leading:
         return election_over or self._heartbeat_due
 
     def release(self, *, patient: bool = True) -> None:
-        """Send the deferred messages with the next Ready. patient: those to patient followers too."""
+        """Send the deferred messages with the next Ready; with `patient`, also those to followers without watches."""
         self.deferred = False
         for pr in self.progress.values():
             pr.due |= patient or not pr.patient
@@ -116,7 +116,7 @@ class Leading:
         return self.put(kind, data)
 
     def put(self, kind: EntryKind, data: bytes) -> tuple[int, int]:
-        """Append unconditionally: the leader's own entries, and what `propose` let pass."""
+        """Append an entry without checks: the leader's own entries, and those that `propose` has accepted."""
         core = self._core
         self._uncommitted += len(data)
         index = core.log.last + 1
@@ -324,7 +324,7 @@ class Leading:
             self.transfer(max(core.conf.voters, key=lambda i: self.progress[i].match))
 
     def ahead(self) -> int:
-        """The voter that has the most of the log on disk, if that is more than ourselves; else NO_ONE."""
+        """The voter with the most of the log on disk, if that is more than the leader has; else NO_ONE."""
         log = self._core.log
         fit = [i for i in self._core.conf.voters if i in self.progress and self.progress[i].active]
         best = max(fit, key=lambda i: self.progress[i].match, default=NO_ONE)

@@ -86,7 +86,7 @@ class Progress:
         self.waiting = False
         """Probe only: an append is out and unanswered."""
         self.nudge = False
-        """The follower answered a heartbeat but lags: send an append even if it is empty, to find a lost one."""
+        """Whether to send even an empty append, to detect a lost one: the follower answered a heartbeat but lags."""
         self.active = False
         """The follower has responded since the last quorum check."""
         self.snapshot = 0

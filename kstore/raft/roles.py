@@ -94,7 +94,7 @@ def _refusal(core: RaftCore, kind: MessageType, candidate: int) -> Message:
 
 
 def slack(core: RaftCore) -> int:
-    """Ticks that may be delivered in one batch, because nothing is due before the last of them."""
+    """How many ticks may be delivered in one batch, because nothing is due before the last of them."""
     if core.leading is not None:
         return core.leading.until_heartbeat if core.leading.progress else 4 * core.config.election_ticks
     return 1 if core.leader == NO_ONE else max(1, core.config.election_ticks // 2 - core.elapsed)

@@ -40,7 +40,7 @@ class LogWriter:
     def __init__(
         self, config: NodeConfig, env: Env, applier: Applier, traffic: Traffic, wake: Callable[[], None]
     ) -> None:
-        """wake: schedules an iteration of the node."""
+        """`wake` schedules an iteration of the node."""
         self._config = config
         self._disk = env.disk
         self._now = env.clock.monotonic
@@ -54,7 +54,7 @@ class LogWriter:
         """A histogram of the time to write and sync one batch."""
         self._work = asyncio.Event()
         self._in_task: int | None = None
-        """How many of `unsynced` are in the batch that `run` is writing; None while `run` is idle."""
+        """How many of the `unsynced` Readys are in the batch that `run` is writing; None while `run` is idle."""
         self._writing_since: float | None = None
         self._cut: SnapshotMeta | None = None
         """The new start of the log. Older segments are deleted once its record is durable."""

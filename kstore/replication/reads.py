@@ -39,7 +39,7 @@ class Reads:
         self._count = 0
 
     def add(self, done: Done) -> bool:
-        """Returns False if the read was refused at once."""
+        """Queue a read. Returns False if it was refused at once."""
         if self._count >= READS_MAX:
             done(ReadDropped('too many reads are waiting'))
             return False
@@ -88,7 +88,7 @@ class Reads:
                 done(ReadDropped('no leader confirmed the read in time'))
 
     def leader_changed(self) -> None:
-        """The current round may never be answered, so its reads wait for a new one."""
+        """Make the reads of the current round wait for a new one, because the old leader may never answer."""
         self._waiting = self._round + self._waiting
         self._round = []
 

@@ -129,7 +129,7 @@ class Sender:
     """One stream to one follower."""
 
     def __init__(self, first: Message, meta: SnapshotMeta, send: Callable[[list[Message]], None]) -> None:
-        """first: the core's SNAPSHOT message, addressed to the follower."""
+        """`first` is the core's SNAPSHOT message, addressed to the follower."""
         self._first = first
         self._meta = meta
         self._send = send

@@ -35,7 +35,7 @@ class Traffic:
     def __init__(
         self, transport: Transport, files: SnapshotFiles, fsm: Fsm, applier: Applier, wake: Callable[[], None]
     ) -> None:
-        """wake: schedules an iteration of the node."""
+        """`wake` schedules an iteration of the node."""
         self._transport = transport
         self._files = files
         self._fsm = fsm

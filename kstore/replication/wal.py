@@ -87,7 +87,7 @@ class WalCorrupt(LogCorrupt):
 
 
 class DiskFull(Exception):
-    """A batch did not fit and left no trace."""
+    """A batch did not fit on the disk, and nothing of it was written."""
 
 
 class Recovered(NamedTuple):
@@ -101,7 +101,7 @@ class Recovered(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """What one `write` brings to disk: encoded records, and what a head written after them has to say."""
+    """The encoded records of one `write`, and the state that a segment head written after them must hold."""
 
     payloads: Sequence[bytes]
     hard_state: HardState

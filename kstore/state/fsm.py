@@ -137,7 +137,7 @@ class StoreFsm:
         return b'\x93' + pack(self.store.revision) + pack(succeeded) + pack_array(results)
 
     def refusal(self, data: bytes) -> bytes | None:
-        """The result of a transaction that fails its compares here and now and then only reads; else None.
+        """The result of a transaction whose compares fail in the current state and which then only reads; else None.
 
         Only for a first try, and only after a read round: see kstore.member.contention.
         """

@@ -128,7 +128,7 @@ async def test_a_burst_of_requests_opens_its_connections_a_few_at_a_time(client,
     assert max(itertools.accumulate(steps)) == OPENING_MAX
 
 
-async def test_requests_that_hang_hold_up_no_others(env, monkeypatch):
+async def test_requests_that_hang_do_not_delay_others(env, monkeypatch):
     monkeypatch.setattr('kclient.api.PATIENCE_S', 0.01)
     release, hanging, all_hang = asyncio.Event(), 0, asyncio.Event()
 

@@ -48,7 +48,7 @@ async def running():
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def test_a_clean_stop_hands_over_at_once_and_only_after_the_work_ended(api, client, env, running):
+async def test_a_clean_stop_hands_the_lease_over_at_once_but_only_after_the_work_has_ended(api, client, env, running):
     log: list[str] = []
     a, b = elector(client, env, 'a'), elector(client, env, 'b')
     task = running(a.run(leading(log, 'a')))
@@ -115,7 +115,7 @@ def test_a_candidate_never_takes_a_lease_that_was_renewed_within_its_duration(st
         assert observer.may_take(lease, now) == (now - last > 15)
 
 
-def test_timing_without_a_margin_is_refused():
+def test_election_timing_without_a_safety_margin_is_refused():
     with pytest.raises(ValueError, match='lease_duration_s'):
         Timing(10, 10, 2)
     with pytest.raises(ValueError, match='renew_deadline_s'):

@@ -121,7 +121,7 @@ async def test_a_failing_handler_does_not_stop_the_others(client):
     assert len(heard) == 1
 
 
-async def test_an_outage_is_survived(api, client, informer):
+async def test_an_informer_survives_an_outage_of_the_server(api, client, informer):
     await informer.synced()
     port = api.port
     await api.stop()

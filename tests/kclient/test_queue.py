@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kclient.queue import Delays, ThreeSets, WorkQueue
 
 
-def test_a_key_added_while_in_work_comes_back_exactly_once():
+def test_a_key_added_while_in_work_is_queued_again_exactly_once():
     sets: ThreeSets[str] = ThreeSets()
     assert sets.add('a')
     assert not sets.add('a')
@@ -52,7 +52,7 @@ def test_no_key_is_in_work_twice_and_no_addition_is_lost(steps):
     assert sets.idle
 
 
-def test_of_two_due_times_the_earlier_counts():
+def test_the_earlier_of_two_due_times_of_a_key_counts():
     delays: Delays[str] = Delays()
     delays.add('a', 10)
     delays.add('b', 7)
@@ -117,7 +117,7 @@ async def test_a_cancelled_getter_passes_its_wake_up_to_another(env):
     assert await second == 'a'
 
 
-async def test_a_delayed_key_arrives_when_due(env):
+async def test_a_delayed_key_arrives_when_it_is_due(env):
     queue: WorkQueue[str] = WorkQueue(env)
     queue.add_after('late', 0.02)
     queue.add_after('now', 0)

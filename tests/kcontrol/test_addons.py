@@ -95,7 +95,7 @@ def test_a_generated_definition_with_an_empty_status_is_applied_over_ours_withou
         (STORAGECLASSES, {'metadata': {'name': 'theirs', 'annotations': {MARK: 'true'}}, 'provisioner': 'x'}),
     ],
 )
-def test_a_class_is_the_default_only_in_a_new_cluster_without_one(play, before):
+def test_an_add_on_class_is_the_default_only_in_a_new_cluster_without_a_default(play, before):
     async def scenario(plane, start):
         if before:
             await plane.admin.create(*before)

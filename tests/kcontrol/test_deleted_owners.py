@@ -25,7 +25,7 @@ OWNERS = {
 
 
 @pytest.mark.parametrize('resource', OWNERS, ids=lambda resource: resource.kind)
-def test_an_owner_that_waits_for_its_dependents_gets_no_new_ones(resource):
+def test_an_owner_in_foreground_deletion_gets_no_new_dependents(resource):
     async def scenario(plane: Plane) -> None:
         def writes(verb: str) -> list[str]:
             return [path for *how, path in plane.written if how == ['manager', verb] and not path.endswith('/events')]

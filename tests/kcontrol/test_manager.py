@@ -24,7 +24,7 @@ from kcore.tasks import stop
 from kctl.testing.site import MANAGER, SCHEDULER
 
 HOST = '127.255.0.9'
-"""On the simulated network."""
+"""The manager's address on the simulated network."""
 
 
 @pytest.fixture

@@ -141,7 +141,7 @@ async def test_a_paused_deployment_keeps_its_template_until_resumed(admin, agent
     await until(lambda: done('two', 4))
 
 
-async def test_deleting_a_deployment_takes_everything_with_it(admin, agent, controllers, until, done):
+async def test_deleting_a_deployment_deletes_its_replica_sets_and_pods(admin, agent, controllers, until, done):
     await controllers(*NAMES)
     await admin.create(DEPLOYMENTS, deployment(2))
     await until(lambda: done('one', 2))

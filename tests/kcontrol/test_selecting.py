@@ -47,7 +47,7 @@ def selector_of(budget):
 
 
 @given(st.lists(CHANGE, min_size=8, max_size=30))
-def test_both_directions_agree_with_a_walk_after_every_change(changes):
+def test_both_selector_indexes_agree_with_a_full_scan_after_every_change(changes):
     c = context()
     for one in changes:
         change(c, *one)

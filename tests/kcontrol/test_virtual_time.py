@@ -98,7 +98,7 @@ async def _is(ask: Callable[[], Awaitable[object]], wanted: object) -> bool:
     return await ask() == wanted
 
 
-def test_nodes_of_a_zone_are_evicted_one_in_ten_seconds_and_not_at_all_when_most_are_silent(virtually):
+def test_nodes_of_a_zone_are_evicted_one_per_ten_seconds_and_not_at_all_when_most_are_silent(virtually):
     async def scenario(plane: Plane) -> None:
         nodes = await Nodes(plane).start(*(f'a{i}' for i in range(9)), zone='a')
         await nodes.start('b0', 'b1', zone='b')
@@ -315,7 +315,7 @@ def test_load_scales_up_within_two_passes_and_down_only_after_five_quiet_minutes
     virtually(scenario)
 
 
-def test_an_eviction_that_never_happens_is_taken_back_after_two_minutes(virtually):
+def test_the_disruption_condition_of_an_eviction_that_never_happens_is_reset_after_two_minutes(virtually):
     async def scenario(plane: Plane) -> None:
         await plane.controllers('stalepoddisruption')
         body = {

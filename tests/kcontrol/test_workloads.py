@@ -147,7 +147,7 @@ async def test_a_cron_job_starts_its_job_and_remembers_it(admin, controllers, un
     await until(over)
 
 
-async def test_a_budget_follows_its_pods_and_an_eviction_takes_from_it(admin, agent, controllers, until, pods):
+async def test_a_budget_follows_its_pods_and_an_eviction_uses_it_up(admin, agent, controllers, until, pods):
     await controllers('disruption', 'deployment', 'replicaset')
     await admin.create(DEPLOYMENTS, workload('Deployment', replicas=3))
     budget = {'minAvailable': '60%', 'selector': {'matchLabels': {'app': 'web'}}}

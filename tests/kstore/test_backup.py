@@ -17,7 +17,7 @@ from tests.support.waiting import until
 Stores = Callable[..., Awaitable[Any]]
 
 
-async def test_a_backup_founds_a_new_cluster(stores: Stores, env: Env, tmp_path: Path):
+async def test_a_backup_restores_into_a_new_cluster(stores: Stores, env: Env, tmp_path: Path):
     store = await stores(3)
     client = await store.client()
     lease = await client.lease_grant(60)

@@ -247,7 +247,7 @@ def test_a_snapshot_includes_entries_committed_in_the_same_loop_iteration() -> N
     play(body)
 
 
-def test_everything_restarts_from_disk() -> None:
+def test_all_state_is_recovered_from_disk_after_a_restart() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         for i in range(70):

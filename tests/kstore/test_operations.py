@@ -83,7 +83,7 @@ async def test_a_member_that_missed_a_join_makes_a_majority_with_the_newcomer(st
     assert (await returned.get(b'/a')).kv.value == b'1'
 
 
-async def test_a_removed_leader_leaves_its_address_to_its_successor(stores: Stores):
+async def test_the_address_of_a_removed_leader_can_be_reused_by_a_new_member(stores: Stores):
     store = await stores(3)
     first = await store.client()
     await reported(first, 'leader', bool)

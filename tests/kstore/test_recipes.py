@@ -90,7 +90,7 @@ async def test_an_election_shows_its_leader_and_passes_to_the_next_candidate(sto
             await one.proclaim(b'late')
 
 
-async def test_a_barrier_holds_until_it_is_released(stores: Stores):
+async def test_a_barrier_blocks_until_it_is_released(stores: Stores):
     client = await (await stores(1)).client()
     barrier = Barrier(client, b'/barrier')
     await barrier.wait()
@@ -103,7 +103,7 @@ async def test_a_barrier_holds_until_it_is_released(stores: Stores):
         await waiting
 
 
-async def test_a_lock_and_a_barrier_that_were_taken_before_the_oldest_revision_can_be_waited_for(stores: Stores):
+async def test_a_lock_and_a_barrier_older_than_the_compacted_revision_can_be_waited_for(stores: Stores):
     client = await (await stores(1)).client()
     barrier = Barrier(client, b'/barrier')
     async with asyncio.timeout(60), Session(client) as first, Session(client) as second:

@@ -39,7 +39,7 @@ async def test_leases_are_admitted_when_ordinary_writes_are_refused(env: Env):
         router.submit(Op.KEEPALIVE, 1, lambda _: None)
 
 
-def test_nothing_is_swept_while_nothing_waits():
+def test_the_router_does_not_sweep_while_no_request_waits():
     world = World(1)
     sweeps: list[int] = []
 

@@ -65,7 +65,7 @@ async def test_writes_reads_and_compare_and_swap_work_through_the_client(stores:
     assert await client.revision() == gone.revision + 1
 
 
-async def test_a_txn_takes_the_branch_its_compares_choose(stores: Stores):
+async def test_a_transaction_takes_the_branch_that_its_compares_choose(stores: Stores):
     client = await (await stores(1)).client()
     await client.put(b'/a', b'1')
     reply = await client.txn(
@@ -116,7 +116,7 @@ async def test_a_long_range_comes_in_pieces_at_one_revision(stores: Stores):
 @pytest.mark.parametrize(
     'garbage', [b'GET / HTTP/1.1\r\n\r\n', b'\x00\x00\x00\x05hello', b'\x00\x00\x00\x01\xc1', b'\xff' * 64]
 )
-async def test_garbage_closes_its_own_connection_only(stores: Stores, garbage: bytes):
+async def test_garbage_on_a_connection_closes_only_that_connection(stores: Stores, garbage: bytes):
     store = await stores(1)
     client = await store.client()
     await client.put(b'/a', b'1')
@@ -229,7 +229,7 @@ async def test_a_progress_notice_is_sent_on_request(stores: Stores):
 
 
 @pytest.mark.parametrize('limit', ['STREAM_EVENTS_MAX', 'STREAM_BYTES_MAX'])
-async def test_a_reader_that_sleeps_gets_everything_from_history_later(
+async def test_a_slow_reader_gets_the_missed_events_from_history(
     stores: Stores, monkeypatch: pytest.MonkeyPatch, limit: str
 ):
     monkeypatch.setattr(f'kstore.client.watchstream.{limit}', 20)
@@ -244,7 +244,7 @@ async def test_a_reader_that_sleeps_gets_everything_from_history_later(
     assert [e.kv.mod_revision for e in events] == list(range(2, 203))
 
 
-async def test_a_connection_that_does_not_read_is_fed_from_history_once_it_does(
+async def test_a_connection_that_stops_reading_is_served_from_history_when_it_resumes(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr('kstore.member.connection.WRITE_BUFFER_BYTES', 64 * 1024)
@@ -410,7 +410,7 @@ async def test_health_and_metrics_are_served(stores: Stores):
 
 
 @pytest.mark.parametrize('members', [1, 3])
-async def test_contenders_for_one_key_take_turns_and_every_win_counts_once(stores: Stores, members: int):
+async def test_contenders_for_one_key_take_turns_and_every_successful_swap_counts_once(stores: Stores, members: int):
     store = await stores(members)
     clients = [await store.client(endpoints=[store.endpoints[n % members]]) for n in range(8)]
     wins = 0

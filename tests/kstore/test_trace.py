@@ -52,7 +52,7 @@ def test_each_phase_gets_the_time_that_passed_in_it() -> None:
     assert (line['command'], line['key'], line['total_ms']) == ('put', '/a', 15)
 
 
-def test_a_quick_write_is_counted_and_not_logged() -> None:
+def test_a_quick_write_is_counted_but_not_logged() -> None:
     clock = Clock()
     tracer = Tracer(clock, 0.010)  # type: ignore[arg-type]
     trace = tracer.begin(b'')

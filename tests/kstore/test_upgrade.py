@@ -155,7 +155,7 @@ async def test_damage_from_before_the_upgrade_is_found_by_comparing_with_the_lea
         await until(odd.status, lambda status: status['alarms'] == ['CORRUPT'])
 
 
-def test_a_conversion_without_room_or_cut_short_changes_nothing_and_is_repeated(tmp_path: Path):
+def test_a_conversion_that_lacks_space_or_is_interrupted_changes_nothing_and_is_repeated(tmp_path: Path):
     rows = {b'%04d' % n: b'x' * 500 for n in range(400)}
     with lmdb.open(str(tmp_path), max_dbs=len(Table)) as old, old.begin(write=True) as txn:
         dbs = [old.open_db(table.name.lower().encode(), txn) for table in Table]

@@ -71,7 +71,7 @@ def test_unflushed_entries_are_not_recovered(tmp_path: Path) -> None:
     assert reopen(tmp_path).entries == entries(1, 2)
 
 
-def test_a_term_and_vote_alone_are_kept(tmp_path: Path) -> None:
+def test_a_term_and_vote_without_entries_are_recovered(tmp_path: Path) -> None:
     wal, _ = open_wal(tmp_path)
     wal.append(HardState(7, 3, 0), ())
     wal.flush()
@@ -287,7 +287,7 @@ def test_a_missing_beginning_of_the_log_prevents_the_start(tmp_path: Path) -> No
         reopen(tmp_path)
 
 
-def test_a_segment_without_its_head_is_left_over_from_a_crash(tmp_path: Path) -> None:
+def test_a_segment_without_its_head_is_removed_as_a_leftover_of_a_crash(tmp_path: Path) -> None:
     written(tmp_path, [entries(1, 5)])
     (tmp_path / f'{2:016d}.wal').write_bytes(b'')
     wal, found = open_wal(tmp_path)
@@ -311,7 +311,7 @@ def test_any_truncation_recovers_a_prefix(cut: int) -> None:
 
 @settings(max_examples=60, deadline=None)
 @given(at=st.integers(0, 3000), bit=st.integers(0, 7))
-def test_a_flipped_bit_is_noticed_or_was_padding(at: int, bit: int) -> None:
+def test_a_flipped_bit_is_noticed_unless_it_is_in_padding(at: int, bit: int) -> None:
     with tempfile.TemporaryDirectory() as name:
         path = written(Path(name), [entries(1, 4), entries(5, 30), entries(31, 33)])
         data = bytearray(path.read_bytes())

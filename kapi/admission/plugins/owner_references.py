@@ -17,7 +17,7 @@ from kapi.registry.kind import Kind
 from kcore.meta.objects import Obj
 
 Find = Callable[[str, str, str], Kind | None]
-"""(group, version, kind) → the kind served."""
+"""Finds the served kind of a group, version and kind name."""
 
 
 class OwnerReferences(Plugin):

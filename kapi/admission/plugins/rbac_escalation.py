@@ -79,7 +79,7 @@ class RbacEscalation(Plugin):
 
 
 def _collected_only(new: Obj, old: Obj) -> bool:
-    """Whether nothing changed but what the garbage collector changes."""
+    """Whether the update changes only the fields that the garbage collector writes."""
     return _kept(new) == _kept(old)
 
 

@@ -73,7 +73,10 @@ class ValidatingPolicies(Plugin):
             raise denial(a, denials[0].message, denials[0].reason)
 
     def _apply(self, a: Attributes, bound: Bound, decisions: Decisions) -> list[Broken]:
-        """The denials. An error of the configuration or of an annotation denies whatever the binding's actions are."""
+        """Evaluate a bound policy, and return its denials.
+
+        An error of the configuration or of an annotation denies whatever the binding's actions are.
+        """
         denials: list[Broken] = []
         try:
             for scope in self._policies.scopes(a, bound, decisions):

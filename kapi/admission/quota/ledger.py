@@ -1,11 +1,12 @@
 """Exact reservations against a ResourceQuota, on any number of API servers at once.
 
 Theory: what a namespace uses is what is stored plus what is on its way to be stored. What is on its way stands as a
-list of pending reservations in an annotation of the quota, and every reservation is a compare-and-swap of that object,
-so two servers never both take the last place. A server counts what is stored from its watch cache, which it first
-brings up to the present, and to the quota's own revision: whatever a colleague has struck off the list as stored is
-then in the cache. A reservation is struck off when its key has changed since, when its write failed, or when no
-request can still be under way. Differs from upstream, which trusts `status.used` and a controller to correct it.
+list of pending reservations in an annotation of the quota, and every reservation is a compare-and-swap of that
+object, so two servers never both take the last place. A server counts what is stored from its watch cache, which it
+first brings up to the present, and to the quota's own revision: whatever another server has struck off the list as
+stored is then in the cache. A reservation is struck off when its key has changed since, when its write failed, or
+when no request can still be under way. Differs from upstream, which trusts `status.used` and a controller to correct
+it.
 """
 
 from __future__ import annotations
@@ -129,7 +130,7 @@ class Ledger:
             return
 
     def _landed(self, entry: list[Any]) -> bool:
-        """Whether the write is in the cache (also when the object has gone again), or can no longer be under way."""
+        """Whether a reserved write is in the cache, even if its object is gone again, or can no longer be in flight."""
         key, since, deadline = str(entry[0]), int(entry[1]), float(entry[2])
         if deadline <= self._env.clock.wall().timestamp():
             return True

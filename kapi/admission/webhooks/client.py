@@ -36,7 +36,10 @@ class WebhookClient:
         await self._transport.close()
 
     async def call(self, hook: Obj, request: Obj) -> Obj:
-        """The answer's `response`, its patch decoded to bytes. Raises CallFailed with upstream's sentence."""
+        """Call a webhook, and return its `response` with the patch decoded.
+
+        Raises CallFailed with upstream's sentence.
+        """
         config = hook.get('clientConfig') or {}
         timeout_s = hook.get('timeoutSeconds') or TIMEOUT_S
         version = next((v for v in hook.get('admissionReviewVersions') or () if v in VERSIONS), 'v1')
@@ -64,7 +67,7 @@ class WebhookClient:
 
 
 def verified(answer: bytes, version: str, uid: str) -> Obj:
-    """The `response` of a review, as its version wants it. Raises ValueError.
+    """Validate an AdmissionReview by the rules of its version, and return its `response`. Raises ValueError.
 
     v1 echoes uid and type and names the patch's type; v1beta1 need not. Source: webhook/request/admissionreview.go.
     """

@@ -14,7 +14,7 @@ from kapi.cel.values import EvalError, NoOverload, UInt, equal, identity, int64,
 
 
 def comparable(items: list[Any]) -> list[Any]:
-    """The list itself, if its elements have an order."""
+    """The list itself, after checking that its elements can be ordered."""
     types = {type_name(t) for t in set(map(type, items))}
     if not any(types.issubset(group.split('|')) for group in ORDERED):
         raise NoOverload

@@ -47,7 +47,7 @@ def _join(items: list[Any], separator: str = '') -> str:
 
 
 def regex(pattern: str) -> str:
-    """The pattern itself, if it is valid."""
+    """The pattern itself, after checking that it is valid."""
     try:
         patterns.check(pattern)
     except patterns.BadPattern as e:

@@ -72,7 +72,10 @@ def _as_integer(q: Quantity) -> int:
 
 
 def _semver(text: str, normalize: bool = False) -> Semver:
-    """normalize: allow a leading `v`, leading zeros, and a missing minor or patch number."""
+    """Parse a semantic version.
+
+    `normalize` allows a leading `v`, leading zeros, and a missing minor or patch number.
+    """
     if normalize:
         parts = [re.sub('^0+(?=[0-9])', '', part) for part in text.removeprefix('v').split('.', 2)]
         text = '.'.join([*parts, '0', '0'][:3])

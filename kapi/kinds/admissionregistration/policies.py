@@ -62,7 +62,7 @@ class PolicyBindingStrategy(BuiltinStrategy):
 
 
 def not_yet(kind: str) -> str:
-    """The warning for the kinds of mutating policies."""
+    """The warning that the served release does not yet have this kind of mutating policy."""
     return f'admissionregistration.k8s.io/v1 {kind} is not served by Kubernetes 1.33; it is available in v1.36+'
 
 

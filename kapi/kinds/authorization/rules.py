@@ -62,7 +62,7 @@ def _selector(selector: Field) -> None:
 
 
 def ignored_selectors(attributes: Obj) -> Iterator[str]:
-    """The evaluation errors of a valid review's `resourceAttributes`."""
+    """Errors for the selectors of a review's `resourceAttributes` that are ignored."""
     for key, parse in (('fieldSelector', parse_field_selector), ('labelSelector', parse_label_selector)):
         selector = attributes.get(key) or {}
         understood = [_is_understood(key, requirement) for requirement in selector.get('requirements') or ()]

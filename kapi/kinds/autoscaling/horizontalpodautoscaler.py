@@ -132,7 +132,7 @@ def reference(obj: Obj, _now: datetime) -> str:
 
 
 def _compared(target: Obj, source: str) -> str:
-    """Which figure of a metric is compared with its target."""
+    """The field of a metric that is compared with its target."""
     if target.get('averageValue') is not None or source == 'pods':
         return 'averageValue'
     return 'value' if source in {'object', 'external'} else 'averageUtilization'

@@ -10,7 +10,7 @@ from kapi.kinds.workloads import check_counts
 from kcore.meta.times import parse_time
 
 _SUCCESS, _FAILURE = ('Complete', 'SuccessCriteriaMet'), ('Failed', 'FailureTarget')
-"""The final condition, and the one that must come before it."""
+"""The final condition of a success and of a failure, each with the condition that must precede it."""
 
 
 def check_job_status(status: Field) -> None:

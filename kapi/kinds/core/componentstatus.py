@@ -9,7 +9,7 @@ from kcore.meta.objects import Obj
 
 
 def _health(obj: Obj) -> Obj:
-    """The one condition, which is not below `status` in this kind."""
+    """The object's Healthy condition, which in this kind is not below `status`."""
     return next(iter(obj.get('conditions') or ()), {})
 
 

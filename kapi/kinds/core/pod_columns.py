@@ -20,7 +20,7 @@ _INITIALIZING = 'PodInitializing'
 
 @dataclass(slots=True)
 class Summary:
-    """The four facts that a row is made of, gathered container by container."""
+    """The facts that a pod's table row is made of, gathered container by container."""
 
     reason: str
     ready: int = 0
@@ -57,7 +57,7 @@ def summarize(pod: Obj) -> Summary:
 
 
 def _init_containers(spec: Obj, status: Obj, sidecars: set[Any], summary: Summary) -> tuple[bool, Summary]:
-    """Whether an init container still holds the pod back, and the restarts of the restartable ones alone."""
+    """Whether an init container still blocks the pod, and a summary of the restarts of the sidecars alone."""
     of_sidecars = Summary('')
     for i, container in enumerate(status.get('initContainerStatuses') or ()):
         summary.count_restart(container)

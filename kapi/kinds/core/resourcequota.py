@@ -22,7 +22,7 @@ SCOPES = {
 """Which of the standard resources each scope may limit. Source: pkg/apis/core/helper."""
 _CONFLICTING = ({'BestEffort', 'NotBestEffort'}, {'Terminating', 'NotTerminating'})
 _VALUED = frozenset({'PriorityClass', 'VolumeAttributesClass'})
-"""Scopes that have names to select by; the others exist or do not."""
+"""The scopes that select by names; the others only exist or do not."""
 
 
 class ResourceQuotaStrategy(PlainStrategy):

@@ -35,7 +35,7 @@ class FlowControlStrategy(BuiltinStrategy):
     defaults: Sequence[Obj] = ()
 
     def check_mandatory(self, obj: Field, *free: str) -> None:
-        """The spec of a mandatory object is fixed, except for the fields `free`."""
+        """Require that a mandatory object has its default spec, except for the fields `free`."""
         if (name := name_of(obj.value)) in MANDATORY:
             fixed = next(default['spec'] for default in self.defaults if name_of(default) == name)
             if without(obj['spec'].value, *free) != without(fixed, *free):

@@ -1,4 +1,4 @@
-"""Admission of requests whose body is no stored object: a Scale, an Eviction, a Binding, the options of an exec."""
+"""Admission of requests whose body is not a stored object: a Scale, an Eviction, a Binding, the options of an exec."""
 
 from __future__ import annotations
 

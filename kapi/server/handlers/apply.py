@@ -19,7 +19,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.typed import joined, misfits, wrapped
 
 CREATE_RACES_MAX = 5
-"""Times that the object may appear and vanish between the two attempts before the request fails."""
+"""How often an apply retries while the object keeps appearing and vanishing between its create and its update."""
 
 
 async def apply(ctx: Context, kind: Kind) -> Reply:

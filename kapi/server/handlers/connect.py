@@ -1,4 +1,4 @@
-"""Admission of connections: exec, attach, port-forward and proxy show it their query as an options object."""
+"""Admission of connections: exec, attach, port-forward and proxy present their query as an options object."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OptionsOf = Callable[[RequestInfo], Obj]
 
 
 def admitted(handler: Handler, body: Resource, options_of: OptionsOf) -> Handler:
-    """`handler` behind admission, which may refuse the connection or change its options."""
+    """Wrap `handler` in admission, which may refuse the connection or change its options."""
 
     async def connect(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
         options = {'apiVersion': body.api_version, 'kind': body.kind, **options_of(ctx.info)}

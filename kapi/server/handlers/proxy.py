@@ -42,7 +42,7 @@ from kcore.network.trust import foreign_client
 
 @dataclass(frozen=True, slots=True)
 class Named:
-    """What a proxied name says: `https:web:8443`, `web:http`, `web`."""
+    """The parts of a name in a proxy URL, such as `https:web:8443`, `web:http` or `web`."""
 
     name: str
     scheme: str = 'http'

@@ -1,4 +1,4 @@
-"""Resources that are questions: access reviews and `SelfSubjectReview`. POST in, the answer in `status`."""
+"""The review resources: access reviews and `SelfSubjectReview`. A POST gets its answer in `status`."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ GO_CLIENT = ') kubernetes/'
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """How events of this watch look; `render` None is the object itself."""
+    """How this watch renders the objects of events. If `render` is None, it sends them as they are."""
 
     render: Render | None
     frame: Callable[[str, bytes], bytes] = frame
@@ -201,7 +201,7 @@ def _plain_chunk(*deliveries: Delivery) -> bytes:
 
 
 class _Stream:
-    """The writing half of one watch."""
+    """The part of a watch that writes events to the client."""
 
     def __init__(
         self,
@@ -221,7 +221,7 @@ class _Stream:
         self.watcher = watcher
         self.response = response
         self.late = late
-        """A filter that works only on converted entries."""
+        """A filter that must be applied after entries are converted to the watch's version."""
         self.loop = asyncio.get_running_loop()
         rng = ctx.server.env.rng
         timeout_s = options.timeout_s or rng.uniform(TIMEOUT_MIN_S, 2 * TIMEOUT_MIN_S)

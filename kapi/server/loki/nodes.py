@@ -45,7 +45,7 @@ class Nodes:
         return replace(search, grants=await grants(self._ctx, self._queries))
 
     async def ask(self, name: str, search: Search) -> tuple[Obj | None, list[str]]:
-        """The answer to a permitted search, if there is one, and warnings. Raises QueryError."""
+        """Send a permitted search to one node. Returns its answer, if there is one, and warnings. Raises QueryError."""
         if (node := self._ctx.server.cache.peek(NODES + name)) is None:
             return None, [f'node {name} was deleted']
         try:

@@ -33,7 +33,7 @@ class State(BaseModel, frozen=True):
     """resourceVersion minus etcd's revision, which a client cannot raise."""
     phase: Literal['copying', 'ready', 'left'] = 'ready'
     mover: str = ''
-    """Identifies the data directory that may overwrite these objects: it is copying them, or has left them."""
+    """The data directory that may overwrite these objects, because it is copying them or has moved away from them."""
 
 
 class Keyspace:
@@ -102,7 +102,7 @@ class Keyspace:
         return revision
 
     async def _find(self, mark: bytes, after: int) -> int | None:
-        """The revision of an earlier attempt, if one took effect."""
+        """The revision at which an earlier attempt of a write took effect; None if none did."""
         last = max((head.revision for head in (await self._client.range(self._head)).items), default=0)
         if last <= after:
             return None

@@ -49,7 +49,7 @@ def _attachment(driver: str, handle: str, node: str, volume: str) -> Obj:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What one pass over a node does to its attachments."""
+    """The changes that one pass makes to a node's VolumeAttachments."""
 
     attach: tuple[Obj, ...]
     wait: tuple[Obj, ...]

@@ -100,7 +100,7 @@ def _check_alternatives(signer: str, held: x509.SubjectAlternativeName | None) -
 
 
 def asked_permission(csr: Obj, request: x509.CertificateSigningRequest) -> Obj | None:
-    """Resource attributes that the requestor must hold to be approved without a person; None: a person decides."""
+    """The permission that the requester needs for an automatic approval; None if only a person may approve."""
     signer = csr['spec']['signerName']
     if signer not in (KUBELET_CLIENT, KUBELET_SERVING):
         return None

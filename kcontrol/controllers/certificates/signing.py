@@ -46,7 +46,7 @@ class Authority:
     key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
 
     def sign(self, request: x509.CertificateSigningRequest, usages: set[str], now: datetime, lasts_s: float) -> bytes:
-        """The PEM certificate."""
+        """Sign a request, and return the certificate in PEM."""
         end = min(now + timedelta(seconds=lasts_s), self.certificate.not_valid_after_utc)
         builder = (
             x509.CertificateBuilder()

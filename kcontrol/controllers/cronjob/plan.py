@@ -142,7 +142,7 @@ def with_active(status: Obj, job: Obj) -> Obj:
 
 
 def _status(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, tuple[Note, ...]]:
-    """Active Jobs and the last success as the Jobs show them."""
+    """The CronJob's status (active Jobs and last success) as its Jobs show it, and the events to emit."""
     old, by_uid = status_of(cron), {uid_of(j): j for j in jobs}
     notes: list[Note] = []
     for ref in old.get('active') or ():

@@ -20,7 +20,10 @@ from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, sp
 CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 FAILED_BASE_S, FAILED_CAP_S = 1.0, 900.0
-"""Pause before a failed pod of one node is replaced; doubles, and starts anew after twice the cap."""
+"""The first and the longest pause before a node's failed pod is replaced.
+
+It doubles, and resets after twice the cap.
+"""
 
 
 def all_sets(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:

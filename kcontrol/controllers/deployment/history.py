@@ -78,7 +78,7 @@ def next_revision(old: Sequence[Obj]) -> int:
 
 
 def scale_annotations(replicas: int, surge: int) -> dict[str, str]:
-    """What a ReplicaSet remembers of its Deployment's size, for proportional scaling."""
+    """The annotations in which a ReplicaSet records its Deployment's size, for proportional scaling."""
     return {DESIRED: str(replicas), MAX: str(replicas + surge)}
 
 

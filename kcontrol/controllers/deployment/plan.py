@@ -20,7 +20,7 @@ from kcore.meta.objects import Obj, annotations_of, deleting, get_condition, nam
 
 @dataclass(frozen=True, slots=True)
 class Scale:
-    """Bring a ReplicaSet to `replicas`, with these annotations merged in."""
+    """The step that scales a ReplicaSet to `replicas`, and merges these annotations into it."""
 
     rs: Obj
     replicas: int
@@ -36,7 +36,7 @@ class Plan:
     """The writes of one pass over a Deployment, in the order in which they are made."""
 
     revision: str | None = None
-    """Annotation to write on the Deployment."""
+    """The revision annotation to write on the Deployment."""
     update_new: Obj | None = None
     """A merge patch for the annotations and minReadySeconds of the newest ReplicaSet."""
     create: Obj | None = None
@@ -68,7 +68,7 @@ class View:
 
 
 def plan(view: View) -> Plan:
-    """Decide one pass. A Deployment that is being deleted, or that selects everything, gets none."""
+    """Plan one pass over a Deployment. One that is being deleted, or that selects everything, gets an empty plan."""
     d = view.deployment
     if deleting(d) or selector_of(d).empty:
         return Plan()
@@ -95,7 +95,7 @@ def _recreate_clear(view: View) -> bool:
 
 
 def _resized(view: View) -> bool:
-    """Some active set was last scaled for another size of the Deployment."""
+    """Whether an active ReplicaSet was last scaled for another size of the Deployment."""
     if rollout.strategy(view.deployment) != 'RollingUpdate' and any(rollout.size(rs) for rs in view.old):
         return False  # nothing to spread: the old sets go to zero anyway
     goal = str(rollout.wanted(view.deployment))

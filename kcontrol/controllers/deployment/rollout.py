@@ -124,7 +124,7 @@ def recreate_step(deployment: Obj, new: Obj | None, old: Sequence[Obj], pods_lef
 
 
 def saturated(deployment: Obj, rs: Obj | None) -> bool:
-    """The set is as large as it was asked to be, and all of it is available."""
+    """Whether the ReplicaSet has the Deployment's full size, and all its pods are available."""
     if rs is None:
         return False
     goal = wanted(deployment)
@@ -133,7 +133,10 @@ def saturated(deployment: Obj, rs: Obj | None) -> bool:
 
 
 def proportional(deployment: Obj, new: Obj | None, old: Sequence[Obj]) -> Sizes:
-    """The Deployment's own size changed (or it is paused): spread the difference over the sets by their size."""
+    """Spread a change of the Deployment's size over its ReplicaSets in proportion.
+
+    This also applies while it is paused.
+    """
     goal = wanted(deployment)
     active = [rs for rs in ([new] if new is not None else []) + [*old] if size(rs)]
     if len(active) <= 1:
@@ -177,7 +180,7 @@ def _spread(deployment: Obj, ordered: Sequence[Obj], add: int, surge: int) -> Si
 
 
 def _share(deployment: Obj, rs: Obj, surge: int) -> int:
-    """By how much the set should change, were it alone, to keep its part of the whole."""
+    """The change of a ReplicaSet's size that keeps its proportion of the Deployment, ignoring the other sets."""
     goal = wanted(deployment)
     if goal == 0:
         return -size(rs)

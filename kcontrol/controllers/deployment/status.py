@@ -37,13 +37,13 @@ def counts(deployment: Obj, new: Obj | None, sets: Sequence[Obj]) -> Obj:
 
 
 def complete(deployment: Obj, figures: Obj) -> bool:
-    """Every replica is new and available, and nothing else is left."""
+    """Whether the rollout is complete: every replica is new and available, and no other is left."""
     goal = wanted(deployment)
     return all(figures[k] == goal for k in ('replicas', 'updatedReplicas', 'availableReplicas'))
 
 
 def progressed(deployment: Obj, figures: Obj) -> bool:
-    """Something got better since the status in `deployment` was written."""
+    """Whether the rollout has advanced since the status in `deployment` was written."""
     old = status_of(deployment)
     before = {k: int(old.get(k) or 0) for k in figures}
     return bool(

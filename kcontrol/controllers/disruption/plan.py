@@ -27,7 +27,7 @@ from kcore.meta.selectors import go_selector
 from kcore.meta.times import parse_time
 
 GRANT_S = 120.0
-"""An eviction that was granted but does not show after this did not happen."""
+"""The time after which a granted eviction that the pod does not show counts as not having happened."""
 
 
 STALE_S = 120.0
@@ -84,7 +84,7 @@ def unmanaged(budget: Obj, pods: Sequence[Obj]) -> str:
 
 
 def stale_in_s(pod: Obj, now: datetime) -> float | None:
-    """Seconds until the pod's DisruptionTarget condition is taken back; None when it is not to be."""
+    """The seconds until the pod's DisruptionTarget condition is reset; None when it is not to be."""
     condition = get_condition(pod, 'DisruptionTarget')
     if condition is None or condition.get('status') != 'True' or deleting(pod) or is_pod_finished(pod):
         return None

@@ -126,7 +126,7 @@ async def _owner_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | No
 
 
 async def _foreign_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | None:
-    """What the owner's scale subresource says."""
+    """The uid and replicas of an owner of another kind, from its scale subresource."""
     resource: Resource | None = (await c.discovery()).find(str(ref['apiVersion']), str(ref['kind']))
     if resource is None:
         return None

@@ -30,7 +30,7 @@ def of_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _gone(c: Ctx) -> set[str]:
-    """Services whose deletion was seen, until their Endpoints are gone."""
+    """The keys of deleted Services whose Endpoints are not yet gone."""
     gone: set[str] = c.state.setdefault('gone', set())
     return gone
 

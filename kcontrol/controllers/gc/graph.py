@@ -111,14 +111,14 @@ def owner_uids(node: Node) -> Iterable[str]:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Delete the object itself."""
+    """The action that deletes the object itself."""
 
     propagation: Propagation
 
 
 @dataclass(frozen=True, slots=True)
 class SetOwners:
-    """Write these owner references."""
+    """The action that replaces the object's owner references."""
 
     owners: tuple[Obj, ...]
 
@@ -130,7 +130,7 @@ class DropFinalizer:
 
 @dataclass(frozen=True, slots=True)
 class Orphan:
-    """Cut the references of all dependents, then drop the finalizer."""
+    """The action that removes the object from the owners of all its dependents, and then drops its finalizer."""
 
     dependents: tuple[Node, ...]
 
@@ -194,7 +194,7 @@ def _go_in_foreground(graph: Graph, node: Node) -> list[Action]:
 
 
 def _propagation(node: Node) -> Propagation:
-    """The policy that was asked of the object itself, by finalizers set in advance."""
+    """The propagation policy for deleting the object, as finalizers set on it in advance request it."""
     if ORPHAN in node.finalizers:
         return 'Orphan'
     return 'Foreground' if FOREGROUND in node.finalizers else 'Background'

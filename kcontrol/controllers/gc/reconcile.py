@@ -133,7 +133,7 @@ class Collector:
                 self.queue.done(uid)
 
     async def process(self, uid: str) -> None:
-        """Look at one object and do what has to be done."""
+        """Examine one object, and carry out the actions that follow."""
         node = self.graph.nodes.get(uid)
         if node is None:
             return

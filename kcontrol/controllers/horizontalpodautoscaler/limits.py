@@ -28,7 +28,7 @@ Verdict = tuple[str, str, str]
 
 @dataclass(slots=True)
 class Past:
-    """What is remembered of one autoscaler during a term of leadership."""
+    """The recommendations and scale changes of one autoscaler, remembered during a term of leadership."""
 
     recommendations: list[tuple[datetime, int]] = field(default_factory=list)
     ups: list[tuple[datetime, int]] = field(default_factory=list)

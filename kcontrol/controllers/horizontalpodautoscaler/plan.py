@@ -19,7 +19,7 @@ NO_SELECTOR, AMBIGUOUS = 'SelectorRequired', 'AmbiguousSelector'
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What became of one metric of the spec."""
+    """The result of reading one metric of the spec."""
 
     name: str
     """The metric's name in messages, such as `cpu resource utilization (percentage of request)`."""
@@ -126,7 +126,7 @@ def _result(
 
 
 def after_rescale(step: Plan, now: datetime) -> Obj:
-    """The status once the scale was written."""
+    """The autoscaler's status after the scale was written."""
     holder: Obj = {'status': {**step.status, 'conditions': [dict(c) for c in step.status['conditions']]}}
     text = f'the HPA controller was able to update the target scale to {step.replicas}'
     _say(holder, 'AbleToScale', ('True', 'SucceededRescale', text), now)
@@ -134,7 +134,7 @@ def after_rescale(step: Plan, now: datetime) -> Obj:
 
 
 def after_refusal(hpa: Obj, step: Plan, error: str, now: datetime) -> Obj:
-    """The status once the scale was refused."""
+    """The autoscaler's status after the write of the scale was refused."""
     holder: Obj = {'status': {'conditions': [dict(c) for c in step.status['conditions']]}}
     text = f'the HPA controller was unable to update the target scale: {error}'
     _say(holder, 'AbleToScale', ('False', 'FailedUpdateScale', text), now)

@@ -134,7 +134,7 @@ def _tolerances(hpa: Obj) -> Tolerances:
 
 
 async def _rescale(c: Ctx, hpa: Obj, resource: Resource, scale: Obj, decided: tuple[Plan, Past]) -> Obj:
-    """Write the scale. Returns the status that tells of it. Raises ApiError when it was refused."""
+    """Write the target's scale, and return the autoscaler's new status. Raises ApiError when the write is refused."""
     step, past = decided
     before = int(spec_of(scale).get('replicas') or 0)
     text = f'New size: {step.replicas}; reason: {step.why}'

@@ -108,7 +108,7 @@ def requests_of(pod: Obj, resource: str, container: str = '') -> int:
 
 
 Measure = Callable[[Mapping[str, int]], tuple[float, Proposal]]
-"""Values by pod → (ratio to the target, figures)."""
+"""A function from the values by pod to their ratio to the target, and the figures for the status."""
 
 
 def by_utilization(requests: Mapping[str, int], target: int) -> Measure:

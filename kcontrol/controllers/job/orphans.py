@@ -37,7 +37,7 @@ async def release(c: Ctx, pod: Obj) -> None:
 
 
 def suspects(c: Ctx, _: Obj | None, pod: Obj | None) -> Iterable[str]:
-    """The pod itself, when it waits to be counted and the cache has no Job that would."""
+    """The pod's key, if it has the tracking finalizer but the cache has no Job that would count it."""
     return (key_of(pod),) if pod is not None and tracked(pod) and _job_of(c, pod) is None else ()
 
 

@@ -41,9 +41,9 @@ FINALIZER = 'batch.kubernetes.io/job-tracking'
 CREATE_MAX = 500
 """Pods created in one pass."""
 Verdict = tuple[str, str]
-"""(reason, message)."""
+"""The reason and the message with which a Job ends."""
 Ending = tuple[str, str, Verdict, datetime]
-"""(condition at first, condition at last, why, now)."""
+"""How a Job ends: the interim condition, the final condition, the verdict, and the time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class Tally:
     failed_indexes: set[int] = field(default_factory=set)
     """With backoffLimitPerIndex: indexes that are given up."""
     verdict: Verdict | None = None
-    """A podFailurePolicy rule that fails the Job."""
+    """The verdict of a podFailurePolicy rule that fails the Job, if there is one."""
 
     @property
     def pending(self) -> bool:

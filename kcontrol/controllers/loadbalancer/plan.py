@@ -24,7 +24,7 @@ class Settings:
     """The cluster's own range. `spec.loadBalancerIP` may always name one of these."""
     pool: Pool
     whole: bool = False
-    """The pool is the nodes' addresses, and each Service gets all of them."""
+    """Whether the pool is the nodes' addresses, of which each Service then gets all."""
     lowest_port: int = 0
     """The agents may not bind the ports below it."""
     reserved: frozenset[str] = frozenset()

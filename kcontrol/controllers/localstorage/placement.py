@@ -42,7 +42,7 @@ def source_of(c: Ctx, claim: Obj) -> Obj | None:
 
 
 def promised(c: Ctx) -> dict[str, tuple[str, int]]:
-    """Name → (store, bytes) of this controller's writes to LocalVolumes, which the cache may not show yet."""
+    """The store and size of each LocalVolume that this controller has written and the cache may not show yet."""
     known: dict[str, tuple[str, int]] = c.state.setdefault('promised', {})
     return known
 

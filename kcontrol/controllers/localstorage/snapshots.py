@@ -154,7 +154,7 @@ def _class(c: Ctx, name: str | None) -> Obj:
 
 
 async def _follow(c: Ctx, snapshot: Obj, content: Obj) -> None:
-    """Complete the binding, and show the content's status."""
+    """Complete a snapshot's binding to its content, and copy the content's status."""
     if not _is_for(content, snapshot):
         raise Refusal(f'VolumeSnapshotContent {name_of(content)} is bound to another snapshot')
     snapshot = await set_finalizer(c, SNAPSHOTS, snapshot, FINALIZER, present=True)

@@ -80,7 +80,10 @@ async def hand_over(c: Ctx, local: Obj) -> Obj:
 
 
 async def discard(c: Ctx, local: Obj) -> bool:
-    """Have the data deleted once no copy needs them. True if the store has no node to wait for."""
+    """Request the deletion of a LocalVolume's data once no copy needs them.
+
+    Returns True if the store has no node to wait for.
+    """
     name, store = name_of(local), local['spec']['store']
     if not local['spec'].get('deleted'):
         if c.indexed(LOCALVOLUMES, _by_awaited_source, name):

@@ -10,7 +10,7 @@ from kcore.meta.objects import Obj, is_pod_finished, labels_of, spec_of, status_
 
 MANAGED = {'endpointslice.kubernetes.io/managed-by': 'networkpolicy.kubeling.dev'}
 PER_ENDPOINT = 100
-"""The API's limit of addresses. With its 1,000 endpoints, one slice then holds every pod of a cluster."""
+"""The API's limit of addresses in one endpoint. With 1,000 endpoints, one slice then holds every pod of a cluster."""
 
 
 def address_of(pod: Obj) -> str:

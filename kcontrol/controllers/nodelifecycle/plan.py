@@ -41,7 +41,7 @@ Zone = Literal['Normal', 'PartialDisruption', 'FullDisruption']
 
 @dataclass(slots=True)
 class Heart:
-    """When a node was last heard of, by this process's monotonic clock."""
+    """The time of a node's last heartbeat, by this process's monotonic clock."""
 
     beat: tuple[str, str] = ('', '')
     """(Lease renewTime, Ready heartbeat) as last seen."""
@@ -120,7 +120,7 @@ def wanted_taints(node: Obj, eviction: Eviction, now: datetime) -> list[Obj] | N
 
 
 def _causes(node: Obj) -> list[tuple[str, str]]:
-    """(taint key, effect) that the node's state asks for."""
+    """The key and effect of each taint that the node's state calls for."""
     ready = readiness(node)
     causes: list[tuple[str, str]] = []
     if ready != 'True':

@@ -70,7 +70,7 @@ class Monitor:
     rates: dict[str, float] = field(default_factory=dict)
     limiter: Limiter = field(default_factory=Limiter)
     all_down: bool = False
-    """At the last look no node was ready."""
+    """Whether no node was ready at the last pass."""
 
 
 @loop('nodelifecycle', needs=NEEDS)
@@ -214,7 +214,7 @@ async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
 
 
 async def _judge(c: Ctx, monitor: Monitor, node: Obj, now: float) -> None:
-    """Events, pods and taints that follow from a node's readiness."""
+    """Emit the events, mark the pods and write the taints that follow from a node's readiness."""
     uid, ready = str(node['metadata']['uid']), readiness(node)
     # A live agent reports its own state and that of its pods, also when it is not ready.
     if ready == 'Unknown' and monitor.ready.get(uid) == 'True':

@@ -24,7 +24,7 @@ def step_for(nodes: int, held: int) -> int:
 
 
 def all_nodes(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """All nodes, when their number moved into another step."""
+    """The keys of all nodes, when their number has moved into another TTL step."""
     if old is not None and new is not None:
         return ()
     held = int(c.state.get('step', 0))

@@ -27,7 +27,7 @@ def quotas_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _weight(obj: Obj) -> object:
-    """What of an object can change its usage while it exists."""
+    """The parts of an existing object whose change can alter its quota usage."""
     if obj.get('kind') == PODS.kind:
         spec = spec_of(obj)
         return is_pod_finished(obj), [c.get('resources') for c in long_running(spec)]

@@ -114,7 +114,7 @@ def has_other_controller(owner: Obj, claim: Obj) -> bool:
 
 
 def is_doomed(owner: Obj, claim: Obj) -> bool:
-    """Whether the claim of an ordinal without a pod is on its way out: the next pod must get a new one."""
+    """Whether the claim of an ordinal without a pod is about to be deleted, so that the next pod needs a new one."""
     refs = claim['metadata'].get('ownerReferences') or ()
     return retention(owner)[1] and any(_names_its_pod(owner, ref, claim) for ref in refs)
 

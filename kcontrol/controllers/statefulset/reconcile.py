@@ -135,7 +135,7 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
 
 
 async def _tend(c: Ctx, view: View) -> None:
-    """Keep the name label of each pod right, and the owners of its claims, before a pod is scaled away."""
+    """Keep each pod's name label and the owners of its claims correct, before a pod is scaled away."""
     owner = view.owner
     if deleting(owner):
         return

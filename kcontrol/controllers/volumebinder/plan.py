@@ -49,7 +49,7 @@ class ClaimPlan:
     bind: Obj | None = None
     """The volume to bind."""
     provisioner: str = ''
-    """Who is asked to make a volume."""
+    """The provisioner that is asked to create a volume."""
     node: str = ''
     """The node for the volume; empty: any node, or the one that a scheduler has already selected."""
     note: Note | None = None
@@ -165,7 +165,7 @@ class VolumePlan:
     claim_ref: Obj | None = None
     """The new `spec.claimRef`; None leaves it as it is."""
     unbind: bool = False
-    """The claim chose another volume: drop the reference that we wrote."""
+    """Whether to drop the claim reference that we wrote, because the claim chose another volume."""
     note: Note | None = None
 
 

@@ -92,7 +92,7 @@ async def _in_use_now(c: Ctx, claim: Obj) -> bool:
 
 
 def _unused(c: Ctx) -> dict[str, str]:
-    """Uids by key of the deleted claims that the server showed no user for."""
+    """The uid, by key, of each deleted claim for which the server showed no pod."""
     known: dict[str, str] = c.state.setdefault('unused', {})
     return known
 

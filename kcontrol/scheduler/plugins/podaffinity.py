@@ -27,7 +27,7 @@ UNWANTED = Rejection(("node(s) didn't satisfy existing pods anti-affinity rules"
 
 
 class _Presence:
-    """Where certain pods are, by the domains of `key`. `counts` says whether `tally` counts a pod."""
+    """The topology domains of `key` that hold certain pods. `counts` says whether `tally` counts a pod."""
 
     def __init__(self, tally: Tally, counts: Callable[[PodInfo], bool], key: str, cache: Cache) -> None:
         self._tally, self._counts, self.key = tally, counts, key

@@ -298,7 +298,7 @@ FAILING, ASKING = "object.data.nope == ''", "authorizer.path('/').check('get').a
     (['true'], {'paramKind': {'apiVersion': 'v1', 'kind': 'Nothing'}}, 'Warn', (422, 'failed to configure policy')),
     (["!object.data.contains('x')"], {}, 'Deny', (201, 'Kubernetes 1.33 fails on this use of contains()')),
 ])  # fmt: skip
-async def test_a_policy_handles_errors_as_upstream(
+async def test_a_policy_handles_errors_as_upstream_does(
     api: Any, sources: Any, more: Any, action: str, outcome: Any
 ) -> None:
     await enforce(api, policy(validations=[{'expression': source} for source in sources], **more), binding(action))
@@ -374,7 +374,7 @@ async def test_a_v1beta1_webhook_exchanges_v1beta1_reviews(api: Any, authority: 
     assert (await api.post(f'{CORE}/configmaps', configmap())).json['data'] == {'k': 'v', 'x': 'y'}
 
 
-async def test_a_patch_of_a_deletion_is_refused(api: Any, authority: Any, hook: Hook) -> None:
+async def test_a_webhooks_patch_on_a_deletion_is_refused(api: Any, authority: Any, hook: Hook) -> None:
     await api.post(f'{CORE}/configmaps', configmap())
     hook.answer = lambda _: patch({'op': 'add', 'path': '/data/x', 'value': 'y'})
     await install(api, 'mutating', configuration(authority, hook.port))

@@ -104,7 +104,7 @@ async def test_a_body_of_any_shape_yields_one_audit_line_of_bounded_size(serve: 
     assert shown == [None, None, None, [1], {'items': 1}]
 
 
-async def test_no_level_keeps_the_bodies_of_secrets_and_tokens(serve: Any, tmp_path: Path) -> None:
+async def test_no_audit_level_keeps_the_bodies_of_secrets_and_tokens(serve: Any, tmp_path: Path) -> None:
     policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
     policy.write_text('rules: [{level: RequestResponse}]')
     async with serve(audit_policy_file=policy, audit_log_path=log) as world:

@@ -135,7 +135,7 @@ def test_a_rules_estimated_cost_equals_upstreams(schema, rule, without, most, wi
 
 
 def test_the_result_of_a_conversion_has_no_known_size():
-    """So a message put together from numbers is refused, and one that is formatted is not."""
+    """So a message that concatenates numbers is refused, and one that formats them is not."""
     limits = {'type': 'object', 'properties': {'min': {'type': 'integer'}, 'max': {'type': 'integer'}}}
     joined = "'min (' + string(self.min) + ') is over max (' + string(self.max) + ')'"
     assert estimate(joined, decl_of(limits)) > ENDLESS // 11

@@ -293,7 +293,7 @@ async def test_a_cluster_scoped_kind_has_no_namespace(custom: Any, define: Any) 
     assert (await custom.api.get(f'{path}/x')).status == 200
 
 
-async def test_names_that_are_taken_are_not_accepted(custom: Any, define: Any) -> None:
+async def test_definition_names_that_are_already_taken_are_not_accepted(custom: Any, define: Any) -> None:
     await custom.declare(define())
     other = define()
     other['metadata']['name'] = 'tabs.stable.example.com'

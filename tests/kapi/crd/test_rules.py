@@ -41,7 +41,7 @@ def test_a_rule_compares_fields_and_its_error_names_the_path() -> None:
     assert judged(props, {'spec': {'min': 3, 'max': 2}}) == [('spec', 'Invalid value: "object": min is too big')]
 
 
-def test_message_expression_reason_and_field_path_shape_the_refusal() -> None:
+def test_message_expression_reason_and_field_path_shape_a_rules_error() -> None:
     props = ruled('self.min <= self.max', messageExpression="'min is ' + string(self.min)",
                   reason='FieldValueForbidden', fieldPath='.min')  # fmt: skip
     assert judged(props, {'spec': {'min': 3, 'max': 2}}) == [('spec.min', 'Forbidden: min is 3')]
@@ -225,7 +225,7 @@ def test_pruning_and_defaulting_are_idempotent_and_both_validators_agree(value: 
     assert judge._validator.is_valid(obj) == (not Judge().errors(SCHEMA, obj))
 
 
-def test_columns_print_the_first_result_or_nothing(env: Env) -> None:
+def test_printer_columns_show_the_first_result_or_nothing(env: Env) -> None:
     [ready, count, missing] = columns_of([
         {'name': 'R', 'type': 'string', 'jsonPath': '.status.conditions[?(@.type=="Ready")].status'},
         {'name': 'C', 'type': 'integer', 'jsonPath': '.spec.list[1]'},

@@ -26,7 +26,7 @@ async def test_a_change_of_type_raises_the_generation_but_1_for_1_point_0_does_n
         assert stored['metadata']['generation'] == generation
 
 
-async def test_an_update_of_the_same_length_is_stored(custom, define, api):
+async def test_an_update_with_the_same_encoded_length_is_still_stored(custom, define, api):
     root = {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}
     await custom.declare(define(root=root, subresources={'status': {}}))
     await custom.create()

@@ -72,7 +72,7 @@ async def cancel(*tasks: asyncio.Future[Any]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def test_a_quiet_flow_is_next_when_a_seat_is_free(turns: LoopBudget) -> None:
+async def test_a_quiet_flow_gets_the_next_free_seat(turns: LoopBudget) -> None:
     lv = level(turns, 1)
     await enter(lv, 'flood')
     flood = [await start(lv, 'flood') for _ in range(100)]
@@ -210,7 +210,7 @@ async def test_cancelled_and_seatless_requests_do_not_hold_up_a_turn(turns: Loop
     assert (full.busy, full.waiting, free.waiting) == (1, 0, 0)
 
 
-async def test_full_queues_refuse_and_no_seat_is_ever_lost(turns: LoopBudget) -> None:
+async def test_full_queues_refuse_requests_and_no_seat_is_ever_lost(turns: LoopBudget) -> None:
     lv = level(turns, 2, queues=1, length=1)
     await enter(lv, 'a')
     await asyncio.sleep(0)

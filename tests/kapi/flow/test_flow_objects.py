@@ -21,7 +21,7 @@ async def by_name(api: Any, path: str) -> dict[str, Any]:
     return {o['metadata']['name']: o for o in (await api.get(path)).json['items']}
 
 
-async def test_a_second_start_changes_nothing(world: Any, api: Any) -> None:
+async def test_a_second_start_leaves_the_flow_objects_unchanged(world: Any, api: Any) -> None:
     before = await by_name(api, LEVELS) | await by_name(api, SCHEMAS)
     await bootstrap.ensure_flows(world.server.own)
     assert await by_name(api, LEVELS) | await by_name(api, SCHEMAS) == before

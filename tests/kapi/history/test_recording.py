@@ -106,7 +106,7 @@ async def test_a_restarted_server_catches_up_with_the_true_times_and_authors(sit
 
 @pytest.mark.parametrize(('outage', 'reason'), [('stopped', 'was not running'), ('paused', 'lost its connection')])
 @virtual
-async def test_changes_that_the_store_has_forgotten_leave_a_named_gap(site, outage, reason):
+async def test_changes_that_the_store_has_compacted_leave_a_gap_with_a_reason(site, outage, reason):
     a, b = await site.start('a'), await site.start('b')
     for name in ('changed', 'deleted', 'same'):
         await a.set(name, '1')

@@ -145,11 +145,11 @@ A, B = {'name': 'a', 'v': 1}, {'name': 'b'}
         (None, {}, [{'path': 'x', 'new': {}}]),
     ],
 )
-def test_differences_name_their_fields(old, new, fields):
+def test_a_diff_names_the_changed_fields(old, new, fields):
     assert changed_fields({'x': old}, {'x': new}) == fields
 
 
-def test_a_long_path_is_not_repeated_for_many_leaves():
+def test_a_diff_does_not_repeat_a_long_path_for_many_leaves():
     key, leaves = 'k' * 20_000, {f'f{n}': 1 for n in range(1500)}
     found = changed_fields({}, {'spec': {key: leaves, 'replicas': 2}})
     assert len(found) == 2

@@ -18,7 +18,7 @@ def kind_of(name):
 
 
 def shown(name, **fields):
-    """Cells by the names of their columns."""
+    """The table cells of an object, by the names of their columns."""
     kind = kind_of(name)
     obj = {'metadata': {'name': 'x', 'namespace': 'n', 'creationTimestamp': DAY_AGO}, **fields}
     return dict(zip((c.name for c in columns_of(kind)), cells(kind, obj, NOW), strict=True))

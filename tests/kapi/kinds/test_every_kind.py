@@ -86,5 +86,5 @@ def test_the_category_all_holds_the_same_kinds_as_upstream():
     }
 
 
-def test_every_kind_of_the_first_two_tiers_is_declared():
+def test_at_least_49_stored_kinds_are_declared():
     assert len(STORED) >= 49

@@ -6,7 +6,7 @@ from knode.network.policy.plan import Policy
 
 
 def policy(peers: int, *numbers: int, values: int = 1) -> dict:
-    """Two rules with ten named ports each. The second also has `numbers`."""
+    """A NetworkPolicy with two rules of ten named ports each. The second rule also has numbered ports."""
     terms = ({'key': f'k{n}', 'operator': 'In', 'values': ['v'] * values} for n in range(peers))
     to, names = [{'podSelector': {'matchExpressions': [term]}} for term in terms], [f'p{n}' for n in range(10)]
     rules = [{'to': to, 'ports': [{'port': p, 'protocol': 'TCP'} for p in (*names, *more)]} for more in ((), numbers)]

@@ -116,7 +116,7 @@ def test_a_sidecar_counts_among_the_containers():
     assert row(obj) == ('2/2', 'Running', '2')
 
 
-def test_a_deleted_pod_is_terminating_until_it_is_done():
+def test_a_deleted_pod_shows_as_terminating_until_it_has_finished():
     obj = pod()
     obj['metadata']['deletionTimestamp'] = '2026-01-01T00:00:00Z'
     obj['status'] = {'phase': 'Running', 'containerStatuses': [state(ready=True, **RUNNING)]}
@@ -279,7 +279,7 @@ def test_only_images_tolerations_and_the_deadline_may_change():
     assert found[1].endswith('changed: spec.nodeName')
 
 
-def test_a_toleration_cannot_be_taken_away():
+def test_a_toleration_cannot_be_removed_from_a_pod():
     old = pod(tolerations=[{'key': 'k', 'operator': 'Exists'}])
     new = pod()
     assert (
@@ -357,7 +357,7 @@ def test_a_resize_changes_cpu_and_memory_within_the_class_of_service(change, fou
     assert {(i.field, i.message) for i in pod_resize(change, old)} == found
 
 
-def test_a_resize_cannot_take_a_request_away():
+def test_a_resize_cannot_remove_a_request():
     old, new = (
         pod({**sized(), 'resources': {'requests': wants}}) for wants in ({'cpu': '1', 'memory': '1Mi'}, {'cpu': '1'})
     )

@@ -100,7 +100,7 @@ def test_immutable_data_cannot_be_changed(plural):
     assert broken(plural, new, old) == [('immutable', text), ('data', text)]
 
 
-def test_a_service_shows_and_keeps_its_address():
+def test_a_service_shows_and_keeps_its_cluster_ip():
     service = made(
         'services', spec={'ports': [{'port': 80, 'nodePort': 30080}], 'type': 'NodePort', 'clusterIP': '127.96.0.5'}
     )

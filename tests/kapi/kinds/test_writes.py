@@ -31,7 +31,7 @@ async def test_a_service_gets_only_the_ip_family_of_the_cluster(api):
     assert (await create(clusterIP='None'))['spec']['ipFamilies'] == ['IPv4', 'IPv6']
 
 
-async def test_a_service_account_without_namespace_is_the_one_in_the_bindings_namespace(api, world):
+async def test_a_service_account_subject_without_namespace_defaults_to_the_bindings_namespace(api, world):
     binding = named(roleRef={'kind': 'ClusterRole', 'name': 'view'}, subjects=[{'kind': 'ServiceAccount', 'name': 'a'}])
     assert (
         await api.put('/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings/x', binding)
@@ -66,7 +66,7 @@ async def test_every_request_for_endpoints_warns_of_their_deprecation(api):
         ),
     ],
 )
-async def test_the_generation_counts_changes(api, path, obj, change):
+async def test_the_generation_rises_for_a_change_but_not_for_its_repetition(api, path, obj, change):
     await api.post(f'{CORE}/serviceaccounts', {'metadata': {'name': 'default'}})
     replies = [await api.post(path, obj), await api.patch(f'{path}/x', change), await api.patch(f'{path}/x', change)]
     assert [reply.json['metadata']['generation'] for reply in replies] == [1, 2, 2]

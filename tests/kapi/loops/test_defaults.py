@@ -132,7 +132,7 @@ async def test_a_running_server_publishes_a_renewed_ca(
     assert published['data']['client-ca-file'] == 'new'
 
 
-async def test_a_server_that_left_is_in_no_endpoint_slice(world: Any, api: Any) -> None:
+async def test_a_server_that_stopped_is_removed_from_the_endpoint_slices(world: Any, api: Any) -> None:
     slices, own = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices', world.server.own
     async with api.watch(f'{slices}?watch=1&fieldSelector=metadata.name=kubernetes-2') as event:
         loops = [tasks.start_detached('endpoints', endpoints.keep(own, f'127.0.0.1:{port}')) for port in (1, 2)]

@@ -31,7 +31,7 @@ def test_an_address_outside_of_the_ranges_is_reported_and_never_claimed() -> Non
 
 
 class Shop:
-    """A server, what it holds, and time that the test moves."""
+    """An API server with its address claims, on a clock that the test moves."""
 
     def __init__(self, world: Any, api: Any) -> None:
         self.cache, self.api, self.now = world.server.cache, api, 0.0

@@ -132,7 +132,7 @@ def test_broken_base64_is_refused():
         conform({'data': {'a': '!'}}, schema_for(gvk.SECRETS))
 
 
-def test_depth_is_bounded():
+def test_the_nesting_depth_of_a_body_is_limited():
     deep = b'{"a":' * (MAX_DEPTH + 50) + b'1' + b'}' * (MAX_DEPTH + 50)
     with pytest.raises(DecodeError, match='nested deeper'):
         parse_json(deep)
@@ -159,7 +159,7 @@ _junk = st.recursive(
 
 
 @given(st.dictionaries(st.sampled_from(['spec', 'metadata', 'status', 'x']), _junk, max_size=3))
-def test_any_object_is_either_refused_or_made_valid(obj):
+def test_any_object_is_either_refused_or_normalised_to_a_valid_one(obj):
     try:
         made, _ = conform(obj, DEPLOYMENT, 'Warn')
     except DecodeError:

@@ -26,7 +26,7 @@ def test_every_captured_body_fits_the_schema_of_its_kind(path):
     assert schema.sift(obj), schema.inspect(obj)
 
 
-def test_a_pointer_keeps_its_zero_and_a_plain_field_loses_it():
+def test_a_pointer_field_keeps_its_zero_and_a_plain_field_loses_it():
     spec = captured('deployment')['spec']
     assert spec['replicas'] == 0
     assert 'minReadySeconds' not in spec
@@ -68,7 +68,7 @@ def test_only_the_type_is_read_from_a_body_of_an_unknown_kind():
     assert decode(MAGIC + b'\x0a\x09\x0a\x04x/v1\x12\x01Y') == {'apiVersion': 'x/v1', 'kind': 'Y'}
 
 
-def test_a_newer_field_is_skipped():
+def test_an_unknown_protobuf_field_is_skipped():
     def config_map(extra):
         meta = b'\x0a\x0f\x0a\x02v1\x12\x09ConfigMap'
         return MAGIC + meta + b'\x12' + bytes([len(extra)]) + extra
@@ -77,7 +77,7 @@ def test_a_newer_field_is_skipped():
 
 
 @given(st.sampled_from(CAPTURED), st.integers(0, 300), st.binary(min_size=1, max_size=3))
-def test_a_damaged_body_is_decoded_or_refused_but_nothing_else(path, at, noise):
+def test_a_damaged_protobuf_body_is_decoded_or_refused_and_never_crashes(path, at, noise):
     body = path.read_bytes()
     with contextlib.suppress(ProtobufError):
         decode(body[:at] + noise + body[at:])

@@ -75,7 +75,7 @@ async def test_a_write_that_changes_nothing_keeps_the_version(api: Any) -> None:
     assert again.json['metadata']['resourceVersion'] == made['metadata']['resourceVersion']
 
 
-async def test_the_body_must_agree_with_the_url(api: Any) -> None:
+async def test_a_body_must_agree_with_the_name_and_namespace_of_the_url(api: Any) -> None:
     wrong_namespace = await api.post(CM, config_map(namespace='kube-system'))
     assert wrong_namespace.status == 400
     assert 'the namespace of the provided object does not match' in wrong_namespace.json['message']
@@ -239,7 +239,7 @@ async def test_a_terminating_namespace_waits_for_finalize_and_refuses_new_object
     assert (await api.get('/api/v1/namespaces/n')).status == 404
 
 
-async def test_a_missing_namespace_is_404_and_protected_ones_stay(api: Any) -> None:
+async def test_a_missing_namespace_is_404_and_protected_ones_cannot_be_deleted(api: Any) -> None:
     missing = await api.post('/api/v1/namespaces/nope/configmaps', config_map())
     assert (missing.status, missing.json['message']) == (404, 'namespaces "nope" not found')
     assert (await api.delete('/api/v1/namespaces/kube-system')).status == 403

@@ -184,7 +184,7 @@ async def test_an_excluded_health_check_is_reported_as_excluded(api):
 
 
 class _SlowSink:
-    """Its first write takes until the watch's time is up."""
+    """A response whose first write blocks until the watch's time is up."""
 
     def __init__(self) -> None:
         self.lines: list[bytes] = []

@@ -28,7 +28,7 @@ def owners(obj: Obj) -> dict[str, set[str]]:
     return {entry['manager']: set(map(show, decode(entry['fieldsV1']))) for entry in entries}
 
 
-async def test_a_creator_owns_defaults_but_not_what_admission_adds(api: Any) -> None:
+async def test_a_creator_owns_defaulted_fields_but_not_those_that_admission_adds(api: Any) -> None:
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
     pod = (await api.post(f'{PODS}?fieldManager=m', POD)).json
     assert pod['spec']['priority'] == 0

@@ -152,7 +152,7 @@ REQUEST = b'GET / HTTP/1.1\r\nHost: x\r\n\r\n'
 
 @contextlib.asynccontextmanager
 async def crowd(turns: LoopBudget, flows: list[str]) -> AsyncIterator[tuple[list[str], list[asyncio.StreamWriter]]]:
-    """(flows of the requests as they are heard, a writer for each connection), each connection known by its flow."""
+    """Open a connection for each flow. Yields the flows of the requests in the order served, and a writer for each."""
     heard: list[str] = []
 
     async def answer(request: web.BaseRequest) -> web.Response:
@@ -232,7 +232,7 @@ async def test_clients_that_disconnect_while_their_bytes_are_held_do_not_block_o
 
 @contextlib.asynccontextmanager
 async def door(authority: Any, turns: LoopBudget) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
-    """(port, how to connect) of a listener behind its door."""
+    """A listener that accepts in turns. Yields its port and a client's TLS context."""
 
     async def answer(_: web.BaseRequest) -> web.Response:
         return web.Response(text='ok')

@@ -38,7 +38,7 @@ async def test_a_role_binding_grants_access_until_it_is_deleted(world: Any, api:
     assert (await bob.get(PODS)).status == 403
 
 
-async def test_the_default_roles_are_there_and_aggregate(world: Any, api: Any) -> None:
+async def test_the_default_roles_exist_and_aggregate(world: Any, api: Any) -> None:
     await api.post(f'{RBAC}/namespaces/default/rolebindings', binding('eve', 'edit', 'ClusterRole'))
     await api.get('/api/v1/pods')
     eve = await world.user('eve')
@@ -85,7 +85,7 @@ async def test_access_reviews_report_the_authorizers_decisions(world: Any, api: 
     assert (await api.post(mine, {'spec': {'resourceAttributes': attributes}}, headers=table)).status == 406
 
 
-async def test_a_node_agent_writes_only_what_is_its_own(world: Any, api: Any) -> None:
+async def test_a_node_agent_writes_only_its_own_objects(world: Any, api: Any) -> None:
     node = await world.user('system:node:n1', 'system:nodes')
     assert (await node.post('/api/v1/nodes', {'metadata': {'name': 'n1'}})).status == 201
     assert (await node.post('/api/v1/nodes', {'metadata': {'name': 'n2'}})).status == 403
@@ -102,7 +102,7 @@ async def test_a_node_agent_writes_only_what_is_its_own(world: Any, api: Any) ->
     assert (await node.delete(f'{PODS}/mine', {'gracePeriodSeconds': 0})).status == 200
 
 
-async def test_pods_get_what_admission_fills_in(api: Any) -> None:
+async def test_pods_get_the_fields_that_admission_fills_in(api: Any) -> None:
     made = (await api.post(PODS, pod())).json['spec']
     assert made['serviceAccountName'] == 'default'
     assert {t['key'] for t in made['tolerations']} == {'node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable'}

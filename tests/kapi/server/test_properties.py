@@ -119,7 +119,7 @@ async def _held(server: Any, kind: Any, obj: Obj) -> str:
 
 
 def _object(kind: Any, value: Obj) -> Obj:
-    """`value` as an object of the kind that is not about to go, and belongs to nobody."""
+    """`value` as an object of the kind, without a deletion timestamp or owners."""
     r = kind.resource
     place = {'name': 'x', 'uid': 'u', 'creationTimestamp': '2026-01-01T00:00:00Z'}
     if r.namespaced:

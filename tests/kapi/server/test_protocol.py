@@ -101,13 +101,15 @@ async def test_a_verb_that_is_not_served_is_405(api: Any) -> None:
     ],
     ids=lambda v: str(v)[:40],
 )
-async def test_a_bad_body_gets_a_status_that_says_so(api: Any, body: bytes, content_type: str, status: int) -> None:
+async def test_a_bad_body_gets_a_status_that_says_what_is_wrong(
+    api: Any, body: bytes, content_type: str, status: int
+) -> None:
     refused = await api.post(CM, body, content_type=content_type)
     assert (refused.status, refused.json['kind']) == (status, 'Status'), refused.text
     assert refused.json['message']
 
 
-async def test_an_alias_bomb_is_refused_quickly(api: Any) -> None:
+async def test_a_yaml_alias_bomb_is_refused_quickly(api: Any) -> None:
     lines = ['a0: &a0 [x,x,x,x,x,x,x,x,x]']
     lines += [f'a{i}: &a{i} [{",".join([f"*a{i - 1}"] * 9)}]' for i in range(1, 12)]
     refused = await api.post(CM, '\n'.join(lines).encode(), content_type='application/yaml')
@@ -185,7 +187,10 @@ async def test_merge_json_and_strategic_patches_all_work(api: Any) -> None:
 
 
 async def test_kubectl_moves_from_client_side_to_server_side_apply(api: Any) -> None:
-    """It gives its old entry a new name by a JSON patch; what the new manifest leaves out then goes."""
+    """kubectl renames its old managedFields entry by a JSON patch.
+
+    Fields that the new manifest lacks are then removed.
+    """
     await api.post(f'{CM}?fieldManager=kubectl-client-side-apply', {**config_map(), 'data': {'a': '1'}})
     (entry,) = (await api.get(f'{CM}/x')).json['metadata']['managedFields']
     moved = [{**entry, 'manager': 'kubectl', 'operation': 'Apply'}]
@@ -230,7 +235,7 @@ async def test_apply_creates_merges_and_meets_conflicts(api: Any) -> None:
     assert unnamed.status == 422
 
 
-async def test_updates_are_recorded_by_manager(api: Any) -> None:
+async def test_updates_are_recorded_by_field_manager(api: Any) -> None:
     made = await api.post(f'{CM}?fieldManager=writer', config_map())
     entry = made.json['metadata']['managedFields'][0]
     assert (entry['manager'], entry['operation']) == ('writer', 'Update')

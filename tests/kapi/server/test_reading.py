@@ -33,7 +33,7 @@ async def test_a_list_is_ordered_by_name_and_carries_a_version(api: Any) -> None
     assert int(listed.json['metadata']['resourceVersion']) > 0
 
 
-async def test_an_empty_list_has_items(api: Any) -> None:
+async def test_an_empty_list_still_has_an_items_field(api: Any) -> None:
     assert (await api.get('/api/v1/namespaces/kube-public/secrets')).json['items'] == []
 
 
@@ -182,7 +182,9 @@ async def test_a_list_sent_in_chunks_equals_the_whole_list(api: Any, encoding: s
 
 
 @pytest.mark.parametrize('query', ['', '?watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan'])
-async def test_each_piece_of_a_long_answer_takes_a_place_in_a_turn(world: Any, api: Any, query: str) -> None:
+async def test_each_chunk_of_a_long_response_takes_a_place_in_a_flow_control_turn(
+    world: Any, api: Any, query: str
+) -> None:
     for n in range(12):
         await api.post(CM, {'metadata': {'name': f'big-{n:02}'}, 'data': {'x': 'y' * 100_000}})
     pieces, places = world.server.fairness.turns.pieces, 0
@@ -227,7 +229,7 @@ async def test_a_watch_without_a_version_begins_with_the_existing_objects(api: A
         assert [(await event())['object']['metadata']['name'] for _ in range(2)] == ['a', 'b']
 
 
-async def test_leaving_a_selector_is_a_deletion_with_the_new_version(api: Any) -> None:
+async def test_an_object_that_leaves_a_selector_is_sent_as_a_deletion_with_the_new_version(api: Any) -> None:
     await fill(api, 'a', tier='x')
     async with api.watch(f'{CM}?watch=1&labelSelector=tier%3Dx') as event:
         await event()
@@ -258,7 +260,7 @@ async def test_a_watch_ends_in_time_with_a_bookmark(api: Any) -> None:
             await event()
 
 
-async def test_watches_end_in_good_order_when_the_server_stops(world: Any, api: Any) -> None:
+async def test_watches_end_cleanly_when_the_server_stops(world: Any, api: Any) -> None:
     await fill(api, 'a')
     async with api.watch(f'{CM}?watch=1') as event:
         assert (await event())['type'] == 'ADDED'

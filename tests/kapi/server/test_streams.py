@@ -146,7 +146,7 @@ async def test_an_unscheduled_pod_has_no_logs(api: Any) -> None:
     assert (await api.get(f'{PODS}/p/log?container=a')).text == ''
 
 
-async def test_exec_joins_two_web_sockets(api: Any, agent: Any) -> None:
+async def test_exec_relays_between_the_clients_and_the_agents_web_socket(api: Any, agent: Any) -> None:
     await run_pod(api)
     url = f'{api.base}{PODS}/p/exec?command=ls&command=-l&container=a&stdout=true'
     async with api.session.ws_connect(url, protocols=('v5.channel.k8s.io', 'v4.channel.k8s.io')) as socket:

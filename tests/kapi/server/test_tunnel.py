@@ -10,7 +10,7 @@ FRAMES = (
 )  # fmt: skip
 
 
-def test_every_frame_ends_a_write_however_its_bytes_arrive():
+def test_every_websocket_frame_ends_a_write_however_its_bytes_arrive():
     rng = random.Random(1)
     for _ in range(200):
         frames = rng.choices(FRAMES, weights=(5, 5, 3, 1), k=6)

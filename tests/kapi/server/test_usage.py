@@ -151,7 +151,7 @@ async def test_metrics_cannot_be_written_or_watched(world: Any) -> None:
         assert (await world.api.call(method, f'{GROUP}/{path}', {} if method == 'POST' else None)).status == 405
 
 
-async def test_the_group_is_discovered(world: Any) -> None:
+async def test_the_metrics_group_appears_in_discovery(world: Any) -> None:
     legacy = (await world.api.get(GROUP)).json['resources']
     assert [(r['name'], r['kind'], r['verbs']) for r in legacy] == [
         ('nodes', 'NodeMetrics', ['get', 'list']), ('pods', 'PodMetrics', ['get', 'list']),

@@ -145,7 +145,7 @@ async def test_a_status_write_takes_metadata_except_the_fields_that_the_kind_kee
     assert kept['metadata']['annotations'] == {'c': 'd'}
 
 
-async def test_a_watcher_that_never_reads_is_cut_and_the_others_go_on(world, api, monkeypatch):
+async def test_a_watcher_that_never_reads_is_disconnected_and_the_others_go_on(world, api, monkeypatch):
     monkeypatch.setattr(watchers, 'WATCH_BUFFER_EVENTS_MAX', 10)
     base = '/api/v1/namespaces/default/configmaps'
     writes = 60

@@ -28,7 +28,10 @@ def sized(head: bytes, body: bytes) -> bytes:
 
 @pytest.fixture
 async def said(world, authority):
-    """`await said(bytes, …)`: the answer to these writes on a connection of its own; empty when there is none."""
+    """`await said(bytes, …)` sends these writes on a new connection.
+
+    It returns the answer, or nothing if there is none.
+    """
     tls = ssl.create_default_context(cafile=str(authority.directory / 'ca.crt'))
     tls.load_cert_chain(*authority.issue('user-admin-system-masters', 'admin', 'system:masters'))
     port = int(world.base.rsplit(':', 1)[1])

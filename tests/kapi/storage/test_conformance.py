@@ -178,7 +178,7 @@ async def test_a_refusal_based_on_a_stale_origin_is_retried_with_the_fresh_value
         await storage.get(PODS + 'a/b')
 
 
-async def test_a_refused_change_leaves_the_value(storage: Storage) -> None:
+async def test_a_refused_change_leaves_the_value_unchanged(storage: Storage) -> None:
     made = await storage.create(PODS + 'a/b', value())
 
     async def refuse(_: Versioned) -> bytes:
@@ -198,7 +198,7 @@ async def test_a_list_is_ordered_and_keeps_to_its_prefix(storage: Storage) -> No
     assert [i.key for i in (await storage.list(PODS + 'b/')).items] == [PODS + 'b/1', PODS + 'b/2']
 
 
-async def test_pages_join_to_the_whole(storage: Storage) -> None:
+async def test_the_pages_of_a_list_add_up_to_the_whole_list(storage: Storage) -> None:
     for i in range(7):
         await storage.create(f'{PODS}a/{i}', value(str(i)))
     first = await storage.list(PODS, limit=3)

@@ -152,7 +152,7 @@ async def test_the_prefix_of_another_program_is_refused(etcd, connect):
 
 
 @pytest.mark.needs('etcd')
-async def test_servers_that_start_together_agree_and_a_move_locks_them_out(etcd, connect):
+async def test_servers_that_start_together_agree_on_the_prefix_and_a_store_move_locks_them_out(etcd, connect):
     url = etcd.url()
     one, other = await asyncio.gather(connect(url), connect(url))
     made = await one.create(PODS + 'a', b'1')
@@ -184,7 +184,7 @@ async def test_only_an_unshared_etcd_is_compacted(etcd, connect, tmp_path, monke
 
 
 @pytest.mark.needs('etcd')
-async def test_a_full_etcd_can_be_read_and_a_dead_one_is_named(connect, tmp_path):
+async def test_a_full_etcd_can_be_read_and_a_dead_one_is_named_in_the_error(connect, tmp_path):
     with running(tmp_path, 1, '--quota-backend-bytes=500000') as own:
         storage = await connect(own.url())
         made = await storage.create(PODS + 'a', b'0')

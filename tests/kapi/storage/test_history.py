@@ -82,7 +82,7 @@ def test_an_entry_that_is_its_own_converted_view_is_freed_without_the_garbage_co
         gc.enable()
 
 
-async def test_a_watcher_is_cut_when_large_events_wait_for_it(monkeypatch: Any) -> None:
+async def test_a_watcher_is_cut_off_when_its_buffered_events_are_too_large(monkeypatch: Any) -> None:
     monkeypatch.setattr('kapi.storage.watchers.WATCH_BUFFER_BYTES_MAX', 100 * KIB)
     watcher = Watcher(None)
     for _ in range(3):  # what was taken counts no more

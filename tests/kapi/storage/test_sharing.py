@@ -98,7 +98,7 @@ async def test_a_write_is_not_tested_against_the_watchers_of_other_nodes(cache):
     assert cache.peek(f'{PODS}a/p')._obj is None
 
 
-async def test_a_large_group_is_woken_in_slices_and_its_last_members_get_batches(cache):
+async def test_a_large_group_of_watchers_is_woken_in_slices_and_its_last_members_get_batches(cache):
     taking = asyncio.gather(*(cache.subscribe(PODS, PODS, cache.revision, None).take() for _ in range(20 * WAKES_MIN)))
     for name in 'pq':
         await put(cache, 'a', name)

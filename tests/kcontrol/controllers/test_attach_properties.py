@@ -105,7 +105,7 @@ def lived(steps: Sequence[tuple[tuple | int, list[str], bool]]) -> Cluster:
 
 
 @given(STEPS)
-def test_a_volume_for_one_node_is_never_on_two_and_none_is_taken_from_a_pod_that_uses_it(steps):
+def test_a_single_node_volume_is_never_on_two_nodes_and_none_is_detached_from_a_pod_that_uses_it(steps):
     lived(steps)
 
 

@@ -64,7 +64,7 @@ def test_starting_pods_do_not_cause_a_scale_up():
     assert proposal(2, [60, 60, 999], 50, [pod('a'), pod('b'), gone]) == 3
 
 
-def test_a_request_that_is_missing_is_an_error_not_a_guess():
+def test_a_missing_resource_request_is_an_error_and_not_a_guess():
     bare = {**pod('a'), 'spec': {'containers': [{'name': 'c'}]}}
     with pytest.raises(calc.NoMetric, match='missing request for cpu in container c of Pod a'):
         calc.requests_of(bare, 'cpu')

@@ -102,7 +102,7 @@ def test_only_the_last_of_many_missed_runs_is_started_and_a_warning_is_given():
     assert late.create is None, 'the deadline for starting has passed'
 
 
-def test_suspension_bad_schedules_and_unknown_zones_start_nothing():
+def test_suspension_bad_schedules_and_unknown_zones_start_no_job():
     now = datetime(2026, 1, 2, tzinfo=UTC)
     assert plan(cron(suspend=True), [], now).create is None
     for made, reason, text in (

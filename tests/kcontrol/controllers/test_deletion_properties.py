@@ -197,7 +197,7 @@ class Server:
         self.finalized = True
 
     def pass_time(self) -> None:
-        """Others take their finalizers away."""
+        """Let other controllers remove their finalizers from deleted objects."""
         for held in self.content.values():
             for name in [*held]:
                 held[name] -= name in self.deleted
@@ -262,7 +262,7 @@ def test_pods_are_deleted_first_and_every_other_kind_of_a_namespace_once(resourc
 @given(st.lists(st.tuples(
     st.lists(st.lists(st.sampled_from(['a', 'b']), unique=True), max_size=3), st.booleans(), st.booleans()
 ), max_size=5))  # fmt: skip
-def test_a_condition_moves_its_time_only_when_its_status_changes(looks):
+def test_a_namespace_condition_updates_its_time_only_when_its_status_changes(looks):
     foreign = {'type': 'Foreign', 'status': 'True', 'lastTransitionTime': 'x'}
     held = [foreign]
     for number, (finalizers, failed, lost) in enumerate(looks, 1):

@@ -73,7 +73,7 @@ def test_every_pod_with_an_address_is_shown_once_for_each_port_that_it_has(made,
 
 
 @given(SHOWN, st.randoms(use_true_random=False))
-def test_the_same_pods_in_another_order_write_nothing(made, chance):
+def test_the_same_pods_in_another_order_cause_no_write(made, chance):
     pods = [pod(n, **one) for n, one in enumerate(made)]
     asked = service('web', 'admin')
     assert endpoints.plan(asked, chance.sample(pods, len(pods))) == endpoints.plan(asked, pods)

@@ -172,7 +172,7 @@ def test_a_failed_pod_is_replaced_after_a_growing_pause(now, ago):
     assert jobs.plan(job(), two, now).recheck_s == 9.0
 
 
-def test_too_many_failures_end_the_job_when_everything_is_counted(now, golden):
+def test_too_many_failures_end_the_job_once_every_pod_is_counted(now, golden):
     pods = [pod(str(i), 'Failed', codes=[1]) for i in range(3)] + [pod('r', 'Running')]
     first = jobs.plan(job(backoffLimit=2, parallelism=2, completions=2), pods, now)
     assert types(first.status) == {'FailureTarget': 'BackoffLimitExceeded'}
@@ -223,7 +223,7 @@ def test_a_suspended_job_stops_its_pods_without_counting_them(now):
     assert resumed.note == ('Normal', 'Resumed', 'Job resumed')
 
 
-def test_a_work_queue_is_done_when_one_succeeded_and_all_ended(now):
+def test_a_work_queue_job_is_done_when_one_pod_succeeded_and_all_have_ended(now):
     queue = job(parallelism=3)
     del queue['spec']['completions']
     assert len(jobs.plan(queue, [], now).create) == 3

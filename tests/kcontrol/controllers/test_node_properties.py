@@ -126,7 +126,7 @@ def pod(number: int, phase: str, place: str, going: bool, age: int) -> dict:
 
 
 def swept(pods: list[dict], threshold: int) -> dict[str, str]:
-    """Uid → why it goes."""
+    """The reason for which each pod is removed, by uid."""
     out = [(podgc.OUT_OF_SERVICE, 'NoExecute')]
     known = {'out': node({'Ready': 'Unknown'}, out), 'answers': node({'Ready': 'True'}, out),
              'lives': node({'Ready': 'False'})}  # fmt: skip

@@ -90,7 +90,7 @@ def test_daemon_pods_are_tied_to_their_node(golden):
 
 
 class Fleet:
-    """Nodes with daemons; what a plan says is done, and pods become ready by chance."""
+    """Nodes with daemon pods. Each plan is carried out, and pods become ready at random."""
 
     def __init__(self, ds: dict, count: int) -> None:
         self.ds, self.hash, self.serial = ds, 'old', 0
@@ -154,7 +154,7 @@ def test_a_daemon_set_rollout_stays_within_max_unavailable_and_max_surge(count, 
     assert fleet.step() == daemons.Plan((), (), (), None), 'nothing is left to do'
 
 
-def test_on_delete_leaves_old_daemons_alone_and_the_status_says_so(golden):
+def test_an_on_delete_daemon_set_keeps_old_pods_and_its_status_says_so(golden):
     fleet = Fleet(owner(updateStrategy={'type': 'OnDelete'}), 3)
     fleet.settle()
     fleet.hash = 'new'
@@ -166,7 +166,7 @@ def test_on_delete_leaves_old_daemons_alone_and_the_status_says_so(golden):
     golden('daemonset-status', status)
 
 
-def test_a_failed_daemon_is_replaced_and_one_without_a_node_goes():
+def test_a_failed_daemon_pod_is_replaced_and_one_without_a_node_is_deleted():
     fleet = Fleet(owner(), 2)
     fleet.settle()
     fleet.pods['p1'] = {**fleet.pods['p1'], 'status': {'phase': 'Failed'}}
@@ -254,7 +254,7 @@ def test_an_ordered_set_changes_one_pod_at_a_time_in_order(first, second, start,
     assert row.step() == stateful.Plan(), 'nothing is left to do'
 
 
-def test_a_parallel_set_does_all_at_once_but_updates_one_by_one():
+def test_a_parallel_stateful_set_creates_all_pods_at_once_but_updates_them_one_by_one():
     row = Row(owner(replicas=4, podManagementPolicy='Parallel', updateStrategy={'type': 'RollingUpdate'}))
     assert [c.ordinal for c in row.step().create] == [0, 1, 2, 3]
     row.settle()
@@ -332,7 +332,7 @@ def test_a_budget_allows_the_expected_number_of_disruptions(spec, healthy, allow
     assert budgets.plan_status(budget, pods, counted, NOW)['disruptionsAllowed'] == allowed
 
 
-def test_a_granted_eviction_counts_until_it_shows_or_two_minutes_pass(golden):
+def test_a_granted_eviction_counts_until_the_pod_shows_it_or_two_minutes_pass(golden):
     held = {'p0': '2026-01-02T11:59:00Z', 'p1': '2026-01-02T11:57:00Z', 'gone': '2026-01-02T11:59:00Z'}
     spec = {'minAvailable': 1}
     budget = {'metadata': {'name': 'b', 'generation': 2}, 'spec': spec, 'status': {'disruptedPods': held}}

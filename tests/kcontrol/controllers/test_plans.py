@@ -202,7 +202,7 @@ def test_one_pass_over_a_deployment_matches_the_golden_plan(scene, golden):
     golden(f'deployment-{scene}', shown)
 
 
-def test_a_rollout_that_stands_still_is_overdue_at_the_deadline(now, ago, golden):
+def test_a_stalled_rollout_is_overdue_at_its_deadline(now, ago, golden):
     held = {'type': 'Progressing', 'status': 'True', 'reason': 'ReplicaSetUpdated', 'lastUpdateTime': ago(600),
             'lastTransitionTime': ago(900)}  # fmt: skip
     new = old_set('b', 4, 1, 2, containers=[])
@@ -284,7 +284,7 @@ def test_a_slice_says_of_each_pod_whether_it_serves(pod, ready, ending, publishe
     assert (shown['ready'], shown['serving'], shown['terminating']) == conditions
 
 
-def test_slices_change_no_more_than_they_must(pod):
+def test_slices_are_changed_no_more_than_necessary(pod):
     pods = [pod(f'p{i:03}', ip=f'127.64.1.{i}') for i in range(150)]
     made = [dict(s, metadata={**s['metadata'], 'name': f's{i}', 'uid': f's{i}'})
             for i, s in enumerate(slices.plan(SERVICE, pods, [], {}).create)]  # fmt: skip

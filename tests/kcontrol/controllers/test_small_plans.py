@@ -138,7 +138,7 @@ def test_no_two_nodes_share_an_address(sizes, leaves):
             held.pop(0)
 
 
-def test_the_ttl_of_secrets_grows_with_the_nodes_and_does_not_flap(golden):
+def test_the_node_ttl_for_secrets_grows_with_the_number_of_nodes_and_does_not_flap(golden):
     up = [n for n in range(1, 3000) if step_for(n, step_for(n - 1, 0)) != step_for(n - 1, 0)]
     held, down = len(STEPS) - 1, []
     for n in range(3000, 0, -1):
@@ -225,7 +225,7 @@ def test_a_claim_is_in_use_while_a_pod_that_has_a_node_names_it(change, used):
     st.one_of(st.integers(0, 12), st.integers(0, 100).map('{}%'.format)),
     st.booleans(), st.integers(0, 15),
 )  # fmt: skip
-def test_a_budget_never_allows_what_would_leave_too_few(ready, bound, at_least, replicas_):
+def test_a_budget_never_allows_an_eviction_that_would_leave_too_few_pods(ready, bound, at_least, replicas_):
     budget = {'metadata': {'name': 'b'}, 'spec': {'minAvailable' if at_least else 'maxUnavailable': bound}}
     pods = [pod(f'p{n}', ready=r) for n, r in enumerate(ready)]
     counted = budgets.count(budget, pods, {'rs': replicas_})
@@ -258,7 +258,7 @@ def test_a_budget_that_needs_a_total_reports_pods_without_a_controller():
     ({'status': 'False'}, {}, None),
     ({'status': 'True', 'reason': 'EvictionByEvictionAPI'}, {'deletionTimestamp': format_time(NOW)}, None),
 ])  # fmt: skip
-def test_a_disruption_that_did_not_happen_is_taken_back_after_two_minutes(condition, meta, left):
+def test_a_disruption_condition_is_reset_after_two_minutes_if_the_pod_is_not_deleted(condition, meta, left):
     said = pod('p', **meta)
     since = format_time(NOW - timedelta(seconds=60))
     said['status']['conditions'] = [{'type': 'DisruptionTarget', 'lastTransitionTime': since, **condition}]

@@ -102,7 +102,7 @@ def test_a_waiting_claim_names_the_pods_that_it_waits_for():
     ]
 
 
-def test_a_claim_that_waited_gets_a_volume_of_its_first_consumers_node():
+def test_a_claim_that_waited_gets_a_volume_on_its_first_consumers_node():
     def local(name: str, node: str) -> dict:
         term = {'matchExpressions': [{'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': [node]}]}
         affinity = {'required': {'nodeSelectorTerms': [term]}}

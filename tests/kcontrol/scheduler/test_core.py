@@ -14,7 +14,7 @@ from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import parse_pod
 
 
-def test_the_message_counts_the_reasons_over_all_nodes(bench, node, pod):
+def test_a_scheduling_failure_message_counts_the_reasons_over_all_nodes(bench, node, pod):
     taints = [{'key': 'node-role', 'value': 'cp', 'effect': 'NoSchedule'}]
     bench.nodes(node('a', cpu='1'), node('b', taints=taints), node('c', taints=taints))
     failure = bench.failure(pod('p', cpu='2', priority=0))
@@ -56,7 +56,7 @@ def test_a_pod_being_resized_counts_with_the_larger_of_its_requested_and_allocat
     assert isinstance(bench.core.next(), Bind if fits else Failure)
 
 
-def test_room_that_a_resize_has_given_back_is_used(bench, node, pod):
+def test_room_that_a_resize_has_freed_is_used(bench, node, pod):
     def resized(given):
         status = {'containerStatuses': [{'name': 'c', 'allocatedResources': {'cpu': given}}]}
         return pod('resized', cpu='1', nodeName='n', status=status)
@@ -132,7 +132,7 @@ def test_pods_of_another_scheduler_and_pods_being_deleted_are_left_alone(bench, 
     assert bench.core.next() is None
 
 
-def test_pods_seen_before_their_node_count_on_it(bench, node, pod):
+def test_pods_seen_before_their_node_count_against_it(bench, node, pod):
     bench.pods(pod('early', cpu='1', nodeName='n'))
     bench.nodes(node('n', cpu='1'))
     assert 'Insufficient cpu' in bench.failure(pod('p', cpu='1')).message

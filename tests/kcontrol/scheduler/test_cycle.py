@@ -262,7 +262,7 @@ async def test_a_thousand_pods_are_each_bound_once_within_the_nodes_room(api, no
     assert set(load.values()) == {50}
 
 
-async def test_a_scheduler_that_starts_late_counts_what_is_there(node, pod):
+async def test_a_scheduler_that_starts_late_counts_the_existing_pods(node, pod):
     api = Api()
     api.put('nodes', node('n', cpu='2'))
     api.put('pods', pod('old', cpu='1', nodeName='n'))

@@ -35,7 +35,7 @@ def test_the_node_with_the_least_important_victims_is_chosen(bench, node, pod):
     assert bench.failure(pod('vip', cpu='1', priority=100)).nominated == 'b'
 
 
-def test_pods_of_equal_or_higher_priority_stay(bench, node, pod):
+def test_pods_of_equal_or_higher_priority_are_not_preempted(bench, node, pod):
     bench.nodes(node('n', cpu='1'))
     bench.pods(pod('peer', cpu='1', priority=7, nodeName='n'))
     failure = bench.failure(pod('p', cpu='1', priority=7))
@@ -87,7 +87,7 @@ def test_the_room_is_reserved_before_the_pods_status_names_the_node(bench, node,
     assert bench.run() == {'vip': 'n'}
 
 
-def test_a_more_important_preemptor_ends_the_nomination_of_a_lesser_one_which_looks_elsewhere(bench, node, pod):
+def test_a_more_important_preemptor_ends_the_nomination_of_a_lesser_one_which_then_looks_elsewhere(bench, node, pod):
     bench.nodes(node('n', cpu='1'))
     victim = pod('low', cpu='1', nodeName='n')
     bench.pods(victim)
@@ -130,7 +130,7 @@ def test_a_pod_within_an_exhausted_budget_is_spared_if_another_can_go(bench, nod
     assert names(bench.failure(pod('vip', cpu='1', priority=9))) == {'web'}
 
 
-def test_a_budget_protects_from_the_disruption_that_exceeds_it(pod):
+def test_a_budget_protects_only_the_victims_that_would_exceed_it(pod):
     budget = parse_budget({
         'metadata': {'name': 'b', 'namespace': 'default'},
         'spec': {'selector': {'matchLabels': {'app': 'db'}}},

@@ -101,7 +101,7 @@ def spread(skew=1, key=ZONE, when='DoNotSchedule', **more):
     }  # fmt: skip
 
 
-def test_hard_spread_keeps_the_zones_level(zones, pod):
+def test_hard_spread_keeps_the_zones_balanced(zones, pod):
     for i in range(6):
         zones.pods(pod(f'p{i}', labels={'app': 'x'}, topologySpreadConstraints=[spread()]))
         zones.run()

@@ -75,7 +75,7 @@ def test_a_claim_problem_that_affects_all_nodes_is_reported_without_node_counts(
     assert message == f'0/2 nodes are available: {text}. {UNHELPFUL}'
 
 
-def test_an_ephemeral_volume_waits_for_its_own_claim(world, pod):
+def test_a_pod_with_an_ephemeral_volume_waits_for_its_own_claim(world, pod):
     wanted = pod('p', volumes=[{'name': 'v', 'ephemeral': {'volumeClaimTemplate': {}}}])
     text = 'waiting for ephemeral volume controller to create the persistentvolumeclaim "p-v"'
     assert text in world.failure(wanted).message
@@ -129,7 +129,7 @@ def test_two_claims_of_a_pod_and_two_pods_never_get_one_volume(world, pod):
     assert late.message == f'0/2 nodes are available: {text}. {UNHELPFUL}'
 
 
-def test_pods_that_share_a_claim_follow_the_first_choice(world, pod):
+def test_pods_that_share_a_claim_go_to_the_node_chosen_first(world, pod):
     world.add(claim('c'), volume('on-a', 'a'), volume('on-b', 'b'))
     world.pods(pod('p', volumes=uses('c')), pod('q', volumes=uses('c')))
     first, second = world.core.next(), world.core.next()
@@ -239,7 +239,7 @@ def test_a_node_takes_as_many_volumes_as_its_driver_allows(world, pod):
     assert world.run() == {'p': 'a'}
 
 
-def test_a_read_write_once_pod_claim_has_one_pod_which_can_be_preempted(world, pod):
+def test_a_read_write_once_pod_claim_admits_one_pod_which_can_be_preempted(world, pod):
     single = claim('c', volume='v')
     single['spec']['accessModes'] = ['ReadWriteOncePod']
     world.add(single, volume('v'))

@@ -83,7 +83,7 @@ class Scenario:
             self.add(i, Stored(HardState(0, 0, 0), SnapshotMeta(0, 0, conf), ()))
 
     def do_add_node(self, b: Block) -> None:
-        """A member that knows nobody yet, or one with a log given as `terms=1,1,4,4`."""
+        """Add a member that knows no others yet, or one with a log given as `terms=1,1,4,4`."""
         terms = [int(t) for t in b.options.get('terms', '').split(',') if t]
         log = tuple(Entry(t, n, 0, b'%d/%d' % (t, n)) for n, t in enumerate(terms, 1))
         voters = tuple(int(i) for i in b.options.get('voters', '').split(',') if i)

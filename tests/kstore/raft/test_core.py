@@ -60,7 +60,7 @@ def test_a_sole_voter_campaigns_at_once(conf: ConfState, at_once: bool) -> None:
 
 @pytest.mark.parametrize(('pre_vote', 'term'), [(True, 1), (True, 3), (False, 1)])
 @pytest.mark.parametrize(('their_term', 'leads'), [(1, True), (2, False)], ids=['same entry', 'another entry'])
-def test_a_refusal_tells_the_last_voter_that_the_other_was_removed(pre_vote, term, their_term, leads):
+def test_a_refused_vote_tells_the_last_voter_that_the_other_voter_was_removed(pre_vote, term, their_term, leads):
     """Member 1 committed the removal of 2 and crashed. Member 2 has a longer log, and has compacted its removal."""
     removal = Entry(1, 1, EntryKind.CONF_CHANGE, ConfChange(((Op.REMOVE, 2),)).encode())
     stored = (

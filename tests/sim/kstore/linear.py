@@ -160,7 +160,9 @@ Prune = Callable[[State, State], bool]
 
 
 def check(operations: Sequence[Operation], initial: State | None = None, may: Prune = lambda a, b: True) -> Verdict:
-    """Raises Undecided when the search grows over CONFIGURATIONS_MAX.
+    """Search for an order of the operations that explains every answer.
+
+    Raises Undecided when the search grows over CONFIGURATIONS_MAX.
 
     may: whether an operation of unknown outcome, or the end of a lease, can have led from one state to the next, if
     there is other evidence.

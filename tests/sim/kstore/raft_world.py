@@ -182,7 +182,7 @@ class Member:
         self.up = False
 
     def turn(self) -> None:
-        """Take all Readys; writes stay open until `sync`."""
+        """Take all of the core's Readys. Their writes stay unconfirmed until `sync`."""
         checks, core = self.world.checks, self.core
         leads = core.leading is not None
         if leads and (not self.leads):

@@ -112,7 +112,7 @@ class Workload:
             self._saw(key, reply.revision if reply.succeeded else reply.kv.mod_revision if reply.kv else 0)
 
     async def _txn(self, name: str, client: StoreClient, key: bytes) -> None:
-        """If one key is as last seen: write it, and write or delete another."""
+        """Send a transaction: if one key is as last seen, write it, and write or delete another."""
         rng, value = self.rng, self._value(name)
         other = rng.choice([k for k in KEYS if k != key])
         second = ('delete', other) if rng.random() < 0.4 else ('put', other, value)

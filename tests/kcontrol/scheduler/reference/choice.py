@@ -122,7 +122,7 @@ SCORERS = {
     'NodeResourcesBalancedAllocation': (balance, 1),
     'ImageLocality': (images, 1),
 }
-"""With their default weights."""
+"""The score plugins, with their default weights."""
 
 
 def started(pod):

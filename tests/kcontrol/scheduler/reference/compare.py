@@ -184,7 +184,7 @@ class Comparison:
         assert names(attempt.best(feasible)) == self.best
 
     def check_scores(self, attempt, feasible, s, nodes):
-        """Returns the reference's totals."""
+        """Compare the scheduler's scores with the reference's, and return the reference's totals."""
         pod, plugins = self.pods[attempt.pod.name], {plugin.name: plugin for plugin in attempt.profile.scorers}
         totals, loads = [0] * len(nodes), attempt.table.loads(feasible)
         for title, (score, default) in choice.SCORERS.items():

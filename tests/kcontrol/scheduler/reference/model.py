@@ -23,7 +23,7 @@ class State:
     nominated: list[dict]
     """Pending pods, each with the node that it waits for as `spec.nodeName`."""
     others: dict[str, dict[str, dict]]
-    """By kind and name."""
+    """The other API objects, by kind and name."""
     args: dict[str, dict] = field(default_factory=dict)
     """The profile's arguments by plugin."""
     disabled: tuple[str, ...] = ()
