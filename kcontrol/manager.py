@@ -79,7 +79,7 @@ def choose(config: ControlConfig, known: Sequence[Controller | Loop]) -> list[Co
 
 
 def scheduler_policy(config: ControlConfig, env: Env) -> Policy:
-    """The scheduler's settings, from the flags and the configuration file. Raises BadSetting."""
+    """The scheduler's settings from its configuration file, or else the defaults. Raises BadSetting."""
     if config.scheduler_config is None:
         return DEFAULT_POLICY
     from kcontrol.scheduler.config.file import read_policy  # noqa: PLC0415 — its models take long to build

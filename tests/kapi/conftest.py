@@ -74,7 +74,7 @@ class Api:
 
     @contextlib.asynccontextmanager
     async def watch(self, path: str, **kw: Any) -> AsyncIterator[Callable[[], Any]]:
-        """`async with api.watch(path) as event: e = await event()`."""
+        """Open a watch: `async with api.watch(path) as event: e = await event()`."""
         async with self.session.get(self.base + path, **kw) as reply:
             assert reply.status == 200, await reply.text()
 
@@ -168,7 +168,7 @@ async def api(world: SimpleNamespace) -> Api:
 
 @pytest.fixture(scope='module')
 def kubeconfig(authority: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """An API server process; its kubeconfig."""
+    """Start an API server process, and yield its kubeconfig."""
     cert, key = authority.issue('server', 'kubernetes')
     admin, admin_key = authority.issue('user-admin-system-masters', 'admin', 'system:masters')
     ca = authority.directory / 'ca.crt'

@@ -77,7 +77,7 @@ class FakeApi:
     streams: bool = False
     """Whether it sends initial events when a watch asks for them; refuses otherwise, as servers of old did."""
     initial_limit: int | None = None
-    """Break a streamed list off after so many objects."""
+    """If set, a streamed list breaks off after this many objects."""
     kinds: list[Kind] = field(default_factory=lambda: list(KINDS))
 
     def __post_init__(self) -> None:

@@ -137,7 +137,7 @@ async def test_a_candidate_that_comes_before_its_api_does_not_wait_a_whole_retry
     from kclient.errors import Unavailable, failure
 
     class Late:
-        """Refuses three times, then has no lease yet."""
+        """A client of an API that starts late: it refuses three times, and then has no lease yet."""
 
         refused = 0
 

@@ -35,7 +35,7 @@ async def upgrade(cluster: Cluster) -> None:
 
 
 def running(objects) -> dict[str, tuple]:
-    """What a rollout or a restart would change."""
+    """The fields of the objects that a rollout or a restart would change."""
     return {
         f'{obj["kind"]}/{obj["metadata"]["name"]}': (
             obj['metadata']['uid'],

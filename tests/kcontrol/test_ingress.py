@@ -13,7 +13,7 @@ from kcore.contracts.ingress import INGRESSES
 
 
 class Child:
-    """Ignores SIGTERM, like a process that hangs."""
+    """A fake proxy process that ignores SIGTERM, like one that hangs."""
 
     def __init__(self) -> None:
         self.ended = asyncio.Event()

@@ -113,7 +113,7 @@ class Fire:
             self.nodes.poke()
 
     async def _crash(self) -> None:
-        """Serving pods fail, or vanish without a word."""
+        """Make serving pods fail or vanish at random times."""
         chance = self.plane.env.rng
         while True:
             await asyncio.sleep(chance.uniform(*CRASH_EVERY_S))

@@ -61,7 +61,7 @@ class LocalStores:
             await self._listening(i)
 
     async def _listening(self, i: int) -> None:
-        """A member alone has no leader and is not ready, but it listens."""
+        """Wait until a member listens. One that is alone has no leader and never becomes ready."""
         host, _, port = self.addresses[i].rpartition(':')
         while not self._tasks[i].done():
             try:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """One directive."""
+    """One command of a scenario file, with its input and expected output."""
 
     comments: tuple[str, ...]
     command: str
@@ -34,7 +34,7 @@ class Block:
 
 
 def parse(text: str) -> list[Block]:
-    """Raises ValueError for a block without `----`."""
+    """Split a scenario file into blocks. Raises ValueError for a block without `----`."""
     blocks = []
     for chunk in text.strip().split('\n\n'):
         lines = chunk.splitlines()

@@ -25,7 +25,7 @@ def _log_stays_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def kstore(store: Any, *argv: str) -> tuple[int, list[Any], str]:
-    """Exit code, JSON objects printed, standard error."""
+    """Run the command line, and return its exit code, the JSON objects printed, and standard error."""
     where = ','.join(f'{host}:{port}' for host, port in store.endpoints)
     child = await asyncio.create_subprocess_exec(
         sys.executable, '-m', 'kstore', *argv, '--endpoints', where, '--json', '--timeout', '10',

@@ -24,7 +24,7 @@ from tests.support.waiting import until
 
 
 class Pipe(asyncio.Transport):
-    """Adds what was written, as frames, to a log that it shares with others."""
+    """A transport that adds the written frames to a log which it shares with others."""
 
     def __init__(self, name: str, log: list[tuple[str, list[Any]]]) -> None:
         super().__init__()

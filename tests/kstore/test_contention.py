@@ -50,14 +50,14 @@ class Leader:
         self.again.append(ticket)
 
     def apply(self) -> None:
-        """The oldest swap under way wins."""
+        """Apply the oldest proposed swap, which succeeds."""
         ticket, after = self.proposed.pop(0)
         assert int(ticket.body) == self.revision
         self.revision += 1
         after()
 
     def prove(self, error: StoreError | None = None) -> None:
-        """All read rounds that were asked for are over."""
+        """Complete all requested read rounds."""
         rounds, self.rounds = self.rounds, []
         for ready in rounds:
             ready(error)

@@ -54,7 +54,7 @@ class Log:
 
 
 class Stage:
-    """A keeper that leads, and one lease of which a little time has passed."""
+    """A lease keeper that leads, and one lease of which a little time has passed."""
 
     def __init__(self) -> None:
         self.world = World(1)

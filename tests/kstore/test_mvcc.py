@@ -58,7 +58,7 @@ steps = st.lists(
 
 
 class Model:
-    """Every state by revision."""
+    """A slow model of the store that keeps the state of every revision."""
 
     def __init__(self) -> None:
         self.states: dict[int, State] = {1: {}}

@@ -22,7 +22,7 @@ Stores = Callable[..., Awaitable[Any]]
 
 
 async def reported(client: StoreClient, field: str, holds: Callable[[Any], bool]) -> None:
-    """Waits until the member we are connected to says so."""
+    """Wait until `holds` is true of this field in the connected member's status."""
     await until(client.status, lambda status: holds(status[field]))
 
 

@@ -16,7 +16,7 @@ HELLO = Hello(Role.PEER, 1, 1)
 
 
 class Pipe(asyncio.Transport):
-    """What was written, frame by frame."""
+    """A transport that records the written frames."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -18,7 +18,7 @@ Stores = Callable[..., Awaitable[Any]]
 
 
 class Clock:
-    """Tells the time it was given."""
+    """A clock that returns the time that the test sets."""
 
     at = 0.0
 

@@ -165,7 +165,7 @@ def plant(mutant: Mutant, into: Path) -> bool:
 
 
 def hunt(seeds: int, mutant: Mutant) -> tuple[Mutant, str, str]:
-    """(mutant, failing seed, reason)."""
+    """Plant a bug and search for a seed that finds it. Returns the mutant, the failing seed and the reason."""
     with tempfile.TemporaryDirectory(prefix='mutant-') as scratch:
         if not plant(mutant, Path(scratch)):
             return mutant, '?', 'the code has changed: plant it anew'

@@ -93,7 +93,7 @@ def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
 
 
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
-    """Raise BadRequest if the configuration has a field that the schema lacks, because an apply never prunes."""
+    """Raise BadRequest unless all of the configuration fits the schema, because an apply never prunes."""
     if errors := misfits(config, ctx.server.schemas.node(kind.resource)):
         r = kind.resource
         meta = config['metadata'] if isinstance(config.get('metadata'), dict) else {}

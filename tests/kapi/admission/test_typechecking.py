@@ -89,7 +89,7 @@ def policy(*expressions: str, **spec: Any) -> dict[str, Any]:
 
 
 async def observed(api: Any, generation: int) -> dict[str, Any]:
-    """The status after the write of the controller."""
+    """Write the policy's status as its controller does, and return the resulting status."""
     status = {'observedGeneration': generation, 'typeChecking': {}}
     return (await api.patch(f'{GROUP}/p/status', {'status': status})).json['status']
 

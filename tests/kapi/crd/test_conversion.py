@@ -26,7 +26,7 @@ V1, V2 = (
 
 
 def convert(obj: dict[str, Any], version: str) -> dict[str, Any]:
-    """v1 has `hostPort: h:p`, v2 `host` and `port`."""
+    """Convert an object between v1, which has `hostPort: h:p`, and v2, which has `host` and `port`."""
     made = {**obj, 'apiVersion': version}
     if version.endswith('v2') and 'hostPort' in obj:
         made['host'], _, made['port'] = made.pop('hostPort').partition(':')

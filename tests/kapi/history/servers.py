@@ -113,12 +113,12 @@ class Site:
         (self.folder / 'killed').rename(self.folder / name)
 
     def compact(self) -> None:
-        """The store forgets all old revisions."""
+        """Make the store forget all old revisions."""
         with patch.object(memory, 'LOG_EVENTS_MAX', 0):
             self.store._forget()
 
     async def moment(self) -> str:
-        """The time, with a quiet second before and after it."""
+        """The current time as text, with a second without writes before and after it."""
         await asyncio.sleep(1)
         now = format_micro(self.env.clock.wall())
         await asyncio.sleep(1)

@@ -9,7 +9,7 @@ TABLE = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
 
 
 async def stored(api, plural, **more):
-    """The path of a new valid object."""
+    """Create a valid object of the resource, and return its path."""
     resource = STORED[plural].resource
     path = resource.path('default' if resource.namespaced else None)
     made = await api.post(path, {'metadata': {'name': 'a'}, **VALID.get(plural, {}), **more})

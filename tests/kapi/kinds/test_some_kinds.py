@@ -120,7 +120,7 @@ def test_a_service_shows_and_keeps_its_cluster_ip():
 
 
 def became(service, **spec):
-    """The Service after an update that changes only these."""
+    """The Service after an update that changes only the given fields of its spec."""
     new = copy.deepcopy(service)
     new['spec'] |= spec
     BY_PLURAL['services'].strategy.prepare(new, service)

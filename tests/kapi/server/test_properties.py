@@ -219,7 +219,7 @@ def _merged(old: Any, change: Any, node: Node) -> Any:
 
 
 def _keyed(value: Any, node: Node, rng: random.Random, key: str = 'merge_key') -> Any:
-    """`value` with items of keyed lists told apart, as merging demands."""
+    """`value` with a distinct key for each item of a keyed list, as merging requires."""
     if isinstance(value, dict):
         return {k: _keyed(v, node.child(k) or Node('any'), rng, key) for k, v in value.items()}
     if isinstance(value, list) and node.items is not None:

@@ -87,7 +87,7 @@ bindings = st.tuples(st.sampled_from(['', 'a', 'b']), st.sampled_from(['Role', '
 
 
 class Reference:
-    """What the documentation says, word by word: no index, no memory."""
+    """A slow RBAC authorizer that follows the documentation literally, without an index or a cache."""
 
     def __init__(self, cluster: dict[str, Any], local: dict[tuple[str, str], Any], bound: list[Any]) -> None:
         self.cluster, self.local, self.bound = cluster, local, bound

@@ -23,7 +23,7 @@ PODS = '/api/v1/namespaces/default/pods'
 
 
 async def spdy(request: web.BaseRequest) -> web.StreamResponse:
-    """Gives every byte back; a container named `b` is not there."""
+    """A SPDY handler that echoes every byte, and answers 404 for a container named `b`."""
     if request.path.endswith('/b'):
         return web.Response(status=404, text='container not found ("b")')
     assert 'Authorization' not in request.headers

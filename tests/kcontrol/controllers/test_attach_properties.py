@@ -80,7 +80,7 @@ class Cluster:
         self.attachments = {n: a for n, a in self.attachments.items() if 'deletionTimestamp' not in a['metadata']}
 
     def places(self, volume: str) -> list[str]:
-        """The nodes that have it, or had it and may still write."""
+        """The nodes that have the volume attached, or had it and may still write."""
         mine = [a for a in self.attachments.values() if attaching.volume_of(a) == volume and a is not FOREIGN]
         return sorted(a['spec']['nodeName'] for a in mine)
 

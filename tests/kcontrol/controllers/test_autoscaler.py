@@ -107,7 +107,7 @@ def asks(count: int) -> list[Answer]:
 
 
 def drive(hpa: dict, wanted: list[int], current: int, *, every_s: int = 15) -> list[int]:
-    """Replicas after each pass."""
+    """Run one pass for each wanted count, and return the replicas after each."""
     past, now, seen = limits.Past(), NOW, []
     for count in wanted:
         step = plan(hpa, current, asks(count), past, now)

@@ -99,7 +99,7 @@ class World:
 
 
 def doomed(owners: Sequence[Mapping[int, bool]], first: set[int]) -> set[str]:
-    """What is deleted, and what has owners and loses all of them."""
+    """The objects that must be collected: the deleted ones, and those that lose all their owners."""
     gone = {*first, COUNT}
     while more := {n for n, held in enumerate(owners) if n not in gone and held and held.keys() <= gone}:
         gone |= more
@@ -159,7 +159,7 @@ TROUBLE = st.lists(st.tuples(st.sets(st.sampled_from([*KINDS]), max_size=1), st.
 
 @dataclass
 class Server:
-    """What the controller asks of the API of a namespace that ends."""
+    """A fake of the API calls that the controller makes for a terminating namespace."""
 
     content: dict[str, dict[str, int]]
     failing: set[str] = field(default_factory=set)

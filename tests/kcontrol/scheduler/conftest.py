@@ -15,7 +15,7 @@ from kcore.meta.objects import Obj
 
 
 def make_node(name: str, *, cpu: str = '4', memory: str = '8Gi', pods: int = 110, **more: Any) -> Obj:
-    """`labels`, `taints`, `unschedulable`, `extended` go where they belong."""
+    """Build a Node. The keywords `labels`, `taints`, `unschedulable` and `extended` fill the matching fields."""
     labels = {'kubernetes.io/hostname': name, **(more.get('labels') or {})}
     spec = {k: more[k] for k in ('taints', 'unschedulable') if k in more}
     allocatable = {'cpu': cpu, 'memory': memory, 'pods': str(pods), **(more.get('extended') or {})}
@@ -47,7 +47,7 @@ def make_pod(name: str, *, cpu: str = '', memory: str = '', labels: Obj | None =
 
 
 class Bench:
-    """A core, its clock, and what it decided."""
+    """A scheduler core with its clock and a record of its decisions."""
 
     def __init__(self, seed: int = 1) -> None:
         self.now = 1_000.0
@@ -71,7 +71,7 @@ class Bench:
         return placed
 
     def confirm(self, pod: PodInfo) -> None:
-        """The API accepts the binding and the informer shows it."""
+        """Let the API accept the pod's binding and the informer show it."""
         self.core.bound(pod)
         self.core.pod_changed(pod.obj, {**pod.obj, 'spec': {**pod.obj['spec'], 'nodeName': pod.node}})
 
@@ -100,7 +100,7 @@ def pod() -> Callable[..., Obj]:
 
 @pytest.fixture(scope='session')
 def builders() -> tuple[Callable[..., Obj], Callable[..., Obj]]:
-    """(node, pod), for tests that Hypothesis repeats."""
+    """The builders of nodes and pods as a pair, for tests that Hypothesis repeats."""
     return make_node, make_pod
 
 

@@ -214,7 +214,7 @@ class World:
             self.core.pod_changed(obj, None)
 
     def decide(self) -> bool:
-        """Whether anything changed: a pod was placed, or evicted."""
+        """Run the scheduler, and return whether it placed or evicted a pod."""
         changed = False
         while (decision := self.core.next()) is not None:
             if isinstance(decision, Bind):

@@ -63,9 +63,9 @@ class WatchRun:
     batches: list[tuple[int, tuple[Any, ...]]] = field(default_factory=list)
     """Revision and events of each batch."""
     compacted: int = 0
-    """Ended by compaction, up to this revision."""
+    """The compacted revision, if a compaction ended the watch."""
     closed: bool = False
-    """The client ended it: it need not have seen the end of the history."""
+    """Whether the client ended the watch, which then need not have seen the end of the history."""
 
     def wants(self, is_put: bool, key: bytes) -> bool:
         """Whether an event belongs to this watch."""
@@ -82,7 +82,7 @@ class LeaseRun:
     asked_at: float
     """When the grant was asked for."""
     confirmed: list[tuple[float, float]] = field(default_factory=list)
-    """Grant and renewals that were confirmed: when asked, when answered."""
+    """The grant and the renewals that were confirmed, each with the times of its request and its answer."""
     refused_at: float = 0.0
     """When a renewal was answered with 0."""
     last_asked: float = 0.0

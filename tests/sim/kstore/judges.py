@@ -24,7 +24,7 @@ class Dark(NamedTuple):
     moments: Sequence[float] = ()
     """Ends of spans of DARK_S without a commit, in virtual seconds."""
     always_s: float = 0.0
-    """What slow disks add to any commit, wherever it falls."""
+    """The delay that slow disks add to every commit."""
 
     def between(self, start: float, end: float) -> float:
         return self.always_s + DARK_S * sum(start < m and m - DARK_S < end for m in self.moments)
@@ -74,7 +74,7 @@ def _refused(op: Operation) -> bool:
 
 
 def events_follow(order: Sequence[Operation], ledger: Ledger) -> None:
-    """Each revision has exactly the events of the operation that made it."""
+    """Check that each revision has exactly the events of the operation that made it."""
     state = linear.State()
     for op in order:
         after = linear.step(state, op)
@@ -96,7 +96,7 @@ def _told(ledger: Ledger, revision: int) -> dict[bytes, Any]:
 
 
 def states_agree(dumps: Mapping[int, Mapping[str, Any]], ledger: Ledger) -> None:
-    """All members hold the same, and it is what the events add up to."""
+    """Check that all members hold the same state, and that the events add up to it."""
     (one, first), *others = dumps.items()
     for member, dump in others:
         for name, part in dump.items():
@@ -240,7 +240,7 @@ def lease_safety(history: History, ledger: Ledger, changes: Sequence[float], dar
 
 
 def not_early(lease: LeaseRun, ended: Ended) -> None:
-    """A confirmed renewal holds for its whole time."""
+    """Check that a lease did not end within the time of a confirmed renewal."""
     for asked, answered in lease.confirmed:
         if answered <= ended.at_s < asked + lease.ttl_s:
             raise Violation(

@@ -20,12 +20,12 @@ from kstore.state.fsm import StoreFsm
 from tests.sim.kstore.raft_world import Violation
 
 LogEvent = tuple[bool, bytes, tuple[Any, ...] | None]
-"""Put or delete, key, and of a put (value, create, mod, version, lease)."""
+"""An event: whether it is a put, its key, and for a put (value, create, mod, version, lease)."""
 
 
 @dataclass(frozen=True)
 class Ended:
-    """A lease ended."""
+    """The record of a lease's end."""
 
     revision: int
     moment: int

@@ -116,7 +116,7 @@ class Wire:
 
 
 class SimCluster:
-    """Three (or so) members, some clients, one seed."""
+    """A simulated cluster of Raft nodes and their clients, for one seed."""
 
     def __init__(self, seed: int, members: int = 3) -> None:
         self.world = World(seed)
@@ -243,7 +243,7 @@ class SimCluster:
             self.check_votes()
 
     async def _bury(self) -> None:
-        """Members whose disk failed are gone until they are started again."""
+        """Remove the members whose disk failed, until they are started again."""
         for i, task in list(self.running.items()):
             if task.done():
                 task.result()

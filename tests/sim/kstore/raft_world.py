@@ -20,7 +20,7 @@ from kstore.raft.errors import RaftError
 from kstore.raft.messages import ConfState, Entry, HardState, Message, MessageType, SnapshotMeta
 
 MESSAGES_MAX = 100_000
-"""Deliveries in one tick without faults."""
+"""The most deliveries in one tick without faults."""
 
 
 class Violation(AssertionError):
@@ -38,7 +38,7 @@ class RaftChecks:
     commit: int = 0
     commit_by_term: dict[int, int] = field(default_factory=dict)
     acknowledged: dict[tuple[int, int], int] = field(default_factory=dict)
-    """(member, term) → newest entry it told that term's leader it has."""
+    """The newest entry that each member has acknowledged to the leader of a term, by (member, term)."""
 
     def led(self, member: Member) -> None:
         """Election safety and leader completeness. A late vote can elect a leader of a term that is over already."""
@@ -308,7 +308,7 @@ class RaftWorld:
             member.turn()
 
     def step(self) -> None:
-        """One random event."""
+        """Carry out one random event."""
         rng = self.rng
         draw = rng.random()
         member = self.members[rng.choice(self.ids)]

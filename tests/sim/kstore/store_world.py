@@ -52,7 +52,7 @@ CLIENTS = 8
 SLOWEST_S = 2.0
 """Mean time of a disk operation on the slowest of disks."""
 MIX = 5
-"""Kinds of faults that one seed mixes."""
+"""The number of kinds of faults that one seed mixes."""
 
 
 @dataclass
@@ -205,7 +205,7 @@ class StoreWorld:
     # --- faults -----------------------------------------------------------------------------------------------------
 
     async def torment(self, until: float) -> None:
-        """Faults and repairs at random moments."""
+        """Inject faults and repair them at random moments."""
         loop = asyncio.get_running_loop()
         while self.faults and loop.time() < until:
             await asyncio.sleep(self.rng.expovariate(1 / self.fault_every_s))
@@ -220,7 +220,7 @@ class StoreWorld:
                 self.done[kind] = self.done.get(kind, 0) + 1
 
     async def repair(self) -> None:
-        """Some of what is broken works again."""
+        """Repair some of what is broken."""
         rng = self.rng
         if rng.random() < 0.6:
             self.world.net.heal()
@@ -381,7 +381,7 @@ class StoreWorld:
             raise Violation(f'liveness: no agreement after the faults: {self._states()}')
 
     async def restore_voters(self) -> None:
-        """Everyone is a voter again."""
+        """Make every member a voter again."""
         for _ in range(300):
             await asyncio.sleep(0.1)
             leader = self.leader()

@@ -24,7 +24,7 @@ def shown(revision: int, *, prev: int = 0, deleted: bool = False, key: bytes = K
 
 
 def ledger() -> Ledger:
-    """Puts at 2, 3, 4, a deletion at 5; revision 3 has a second key."""
+    """A ledger with puts at revisions 2, 3 and 4 and a deletion at 5. Revision 3 has a second key."""
     found = Ledger(lambda: 0, lambda: 0.0)
     for r in (2, 3, 4):
         found.events[r] = ((True, K, (b'%d' % r, 2, r, r - 1, 0)),)

@@ -139,7 +139,7 @@ class Workload:
     # --- leases -----------------------------------------------------------------------------------------------------
 
     async def leases(self, name: str, client: StoreClient, ttls: Sequence[int]) -> None:
-        """Grant, hang keys on it, renew for a while, then let it end or revoke it."""
+        """Grant a lease, attach keys, renew it for a while, then let it expire or revoke it; and repeat."""
         rng = self.rng
         while not self._over():
             await asyncio.sleep(rng.expovariate(1 / self.pace))
@@ -199,7 +199,7 @@ class Workload:
     # --- watches ----------------------------------------------------------------------------------------------------
 
     async def watcher(self, name: str, client: StoreClient) -> None:
-        """One watch after the other; the last one stays until the history has ended."""
+        """Run one watch after another. The last one stays until the history has ended."""
         while not self._over():
             run = await self._open(name, client)
             await self._follow(run, client, self.rng.expovariate(1 / 4))
@@ -250,6 +250,6 @@ class Workload:
 
 
 def _first(stream: Any) -> int:
-    """Where a watch from now on began: events may have arrived with the answer."""
+    """The revision at which a watch "from now" began. Its first events may have arrived with the answer."""
     waiting = [b.events[0].kv.mod_revision for b, _ in stream._batches if b.events]
     return min([stream.next, *waiting])

@@ -137,7 +137,7 @@ class Comparison:
         (self.delete if name(obj) in self.objects[obj['kind']] and self.g.random() < 0.3 else self.put)(obj)
 
     def answer(self):
-        """The oldest open binding succeeds, fails, or loses to another client's."""
+        """Answer the oldest open binding: it succeeds, fails, or loses to another client's."""
         if self.binding:
             pod = self.binding.pop(next(iter(self.binding)))
             node = self.g.choices((pod.node, self.g.node_name(), None), (8, 1, 1))[0]

@@ -121,7 +121,7 @@ def wants(pod, node):
 
 
 def tolerates(pod, taint):
-    """The generator leaves out each field of a toleration that is a wildcard."""
+    """Whether the pod tolerates the taint. The generator leaves out each field of a toleration that is a wildcard."""
     fields = ('key', 'value', 'effect')
     return any(all(t[f] == taint.get(f) for f in fields if f in t) for t in pod['spec']['tolerations'])
 
