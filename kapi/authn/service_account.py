@@ -55,7 +55,7 @@ class ServiceAccountTokens:
 
     async def _check_bound(self, bound: Bound, claims: Claims, token: str) -> None:
         place = bound.name if bound.kind == 'Node' else f'{claims.namespace}/{bound.name}'
-        # A node that comes with a pod is told, not checked: the pod is gone when its node is.
+        # The node of a pod-bound token is reported but not checked: the pod is gone when its node is.
         if bound.kind == 'Node' and any(b.kind == 'Pod' for b in claims.bound):
             return
         found = await self._find(_PREFIXES[bound.kind] + place, bound.uid)

@@ -142,7 +142,7 @@ class FrontProxy:
         if not name:
             return None
         peer = self._peers.of(request)
-        # Headers from anybody else are just headers: they are not believed, and no reason to refuse.
+        # These headers are ignored unless the proxy sends them; they are no reason to refuse a request.
         if peer is None or peer.speaks != 'for others' or (self._allowed and peer.name not in self._allowed):
             return None
         groups = tuple(request.headers.getall('X-Remote-Group', []))

@@ -375,7 +375,7 @@ def test_a_full_disk_makes_a_lone_member_refuse_writes_and_recover(prompt: bool)
         disk = c.world.host('h1').disk
         disk.capacity = disk.used
         lost: list[Any] = []
-        node.propose(b'stuck', lost.append)  # taken in before anybody knew
+        node.propose(b'stuck', lost.append)  # accepted before the disk was known to be full
         await until(lambda: node.status().log_full)
         with pytest.raises(LogFull, match='full'):
             await put(node, b'refused')

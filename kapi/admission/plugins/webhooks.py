@@ -1,7 +1,7 @@
 """MutatingAdmissionWebhook and ValidatingAdmissionWebhook: external services change and check objects.
 
 Mutating webhooks run one after another, by the name of their configuration; one that asks for it (`IfNeeded`) runs once
-more when a later one changed the object. Validating ones run all at once, and the first refusal in order is told.
+more when a later one changed the object. Validating ones run all at once, and the first refusal in order is returned.
 Source: apiserver pkg/admission/plugin/webhook/{mutating,validating}/dispatcher.go.
 """
 

@@ -39,7 +39,7 @@ async def test_suggested_flow_objects_are_reset_unless_an_administrator_has_take
 ) -> None:
     await shares(api, 'workload-low', 1, 'true')
     await shares(api, 'workload-high', 2, 'false')
-    await shares(api, 'system', 3, None)  # changed by somebody, and nobody says whose it is
+    await shares(api, 'system', 3, None)  # changed by a user, without the annotation
     mandatory = await api.patch(f'{LEVELS}/catch-all', {'spec': {'limited': {'nominalConcurrencyShares': 4}}})
     assert "spec of 'catch-all' must equal the fixed value" in mandatory.json['message']
     await api.delete(f'{SCHEMAS}/service-accounts')

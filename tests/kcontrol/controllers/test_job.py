@@ -68,7 +68,7 @@ class World:
         for uid, pod in [*self.pods.items()]:
             if is_pod_finished(pod):
                 if not pod['metadata']['finalizers'] and chance.random() < 0.3:
-                    del self.pods[uid]  # somebody cleans up
+                    del self.pods[uid]  # another client deletes the pod
             elif chance.random() < 0.5:
                 phase = chance.choice(['Succeeded', 'Succeeded', 'Failed'])
                 self.truth[phase] += 1

@@ -125,7 +125,7 @@ def test_node_network_allocation_matches_the_golden_file(golden):
 def test_no_two_nodes_share_an_address(sizes, leaves):
     cluster, held = ipaddress.IPv4Network('127.64.0.0/18'), []
     for at, size in enumerate(sizes):
-        if size != 24:  # somebody wrote a network of another size by hand
+        if size != 24:  # a user wrote a network of another size by hand
             held.append(list(cluster.subnets(new_prefix=size))[at % 2 ** (size - 18)])
             continue
         found = allocate(str(cluster), map(str, held))

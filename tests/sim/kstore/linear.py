@@ -239,6 +239,6 @@ class _Search:
             after = step(state, op)
             if after is None:
                 continue
-            told = op.end != NEVER and op.kind != 'end'  # somebody was told what it did
+            told = op.end != NEVER and op.kind != 'end'  # a client got its answer
             if told or after.revision == state.revision or self._may(state, after):
                 yield i, after
