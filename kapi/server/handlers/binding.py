@@ -22,7 +22,7 @@ class _Assignment(Rules):
     def draft(self, old: Obj) -> Obj:
         return draft_of(old, ('status',)) | {'spec': dict(old['spec'])}
 
-    def default(self, kind: Kind, new: Obj) -> None:
+    def default(self, kind: Kind, new: Obj, old: Obj) -> None:
         """Do nothing, because no field that a binding sets has defaults."""
 
 
