@@ -6,10 +6,10 @@ Each room imports only rooms on later lines.
 - `server` is the kubelet's HTTPS API.
 - `pods` has a worker for each pod, with its volumes, probes, statistics and eviction.
 - `logs` reads and stores container output. `localvolumes` keeps the directories behind PersistentVolumes.
-- `images` pulls and stores images. `standins` are the programs that replace well-known images.
+- `images` pulls and stores images.
 - `runtime` starts containers, under one shim for each pod.
 - `network` connects pods with each other, with Services and with other machines.
-- `node` has the settings, the errors, the machine and the Node object.
+- `node` has the settings, the errors, the machine and the Node object. `standins` replace well-known images.
 """
 
 import sys

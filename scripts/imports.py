@@ -51,16 +51,16 @@ def import_graph(root: Path, package: str) -> Graph:
     }
 
 
-def room_of(module: str) -> str:
-    """The room that contains a module; empty for a package's own `__init__.py`."""
-    return ''.join(module.split('.')[1:2])
+def room_of(module: str, folder: str) -> str:
+    """The child of `folder` that holds the module. Empty for its `__init__.py` and for modules outside it."""
+    return module.removeprefix(f'{folder}.').partition('.')[0] if module.startswith(f'{folder}.') else ''
 
 
-def room_graph(graph: Graph) -> Graph:
+def room_graph(graph: Graph, folder: str) -> Graph:
     rooms: dict[str, set[str]] = {}
     for module, targets in graph.items():
-        if room := room_of(module):
-            rooms.setdefault(room, set()).update({room_of(target) for target in targets} - {room, ''})
+        if room := room_of(module, folder):
+            rooms.setdefault(room, set()).update({room_of(target, folder) for target in targets} - {room, ''})
     return rooms
 
 
@@ -81,7 +81,7 @@ def _reachable(graph: Graph, start: str) -> set[str]:
 
 
 def report(package: str, graph: Graph, *, arrows: bool) -> Iterator[str]:
-    rooms = room_graph(graph)
+    rooms = room_graph(graph, package)
     circular = sum(len(rooms[room] & set(circle)) for circle in circles(rooms) for room in circle)
     total = sum(map(len, rooms.values()))
     yield f'{package}: {len(graph)} files, {len(rooms)} rooms, {total} arrows, {circular} of them on a circle of rooms'

@@ -14,7 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from scripts.imports import PACKAGES, ROOT, folder_of, imported, module_files
+import kcore.released
+import knode
+from scripts.imports import PACKAGES, ROOT, Graph, circles, folder_of, imported, module_files, room_graph
 
 MAY_IMPORT: Mapping[str, set[str]] = {
     'kcore': set(),
@@ -84,6 +86,8 @@ def parse(name: str, text: str) -> Module:
 
 ALL = {name: path for package in PACKAGES for name, path in module_files(ROOT, package).items()}
 """The modules to check. They are parsed inside the tests, because each worker collects all tests but runs only some."""
+MOVED = kcore.released.MOVED | knode.MOVED
+IMPORTABLE = ALL.keys() | MOVED.keys()
 
 
 @cache
@@ -91,8 +95,9 @@ def module(name: str) -> Module:
     return parse(name, ALL[name].read_text())
 
 
-def imports(m: Module) -> Iterator[str]:
-    return imported(m.tree, folder_of(m.name, ALL.get(m.name, Path())), ALL)
+@cache
+def imports(m: Module) -> tuple[str, ...]:
+    return tuple(imported(m.tree, folder_of(m.name, ALL.get(m.name, Path())), IMPORTABLE))
 
 
 def part_of(name: str) -> str | None:
@@ -122,6 +127,11 @@ def layer_breaks(m: Module) -> Iterator[str]:
         door = any(m.name == source and package == into for source, into in DOORS)
         if package in PACKAGES and package not in allowed and not door:
             yield f'{m.name} imports {target}'
+
+
+def old_paths(m: Module) -> Iterator[str]:
+    """A released path would hide an arrow from the other rules."""
+    return (f'{m.name} imports {target}, which has moved' for target in imports(m) if target in MOVED)
 
 
 def ambient_calls(m: Module) -> Iterator[str]:
@@ -192,6 +202,7 @@ def test_a_module_keeps_the_house_rules(name: str) -> None:
     broken = [
         *layer_breaks(m),
         *stratum_breaks(m),
+        *old_paths(m),
         *ambient_calls(m),
         *impure(m),
         *loose_tasks(m),
@@ -199,6 +210,26 @@ def test_a_module_keeps_the_house_rules(name: str) -> None:
     ]
     assert not broken
     assert ast.get_docstring(m.tree), f'{m.name} does not say what it is'
+
+
+def graph_of(package: str) -> Graph:
+    return {name: set(imports(module(name))) for name in ALL if name.partition('.')[0] == package}
+
+
+def test_no_files_import_each_other_in_a_circle_outside_raft() -> None:
+    graph = {name: targets & ALL.keys() for package in PACKAGES for name, targets in graph_of(package).items()}
+    assert not [circle for circle in circles(graph) if not all(n.startswith('kstore.raft.') for n in circle)]
+
+
+@pytest.mark.parametrize('package', ['kcore', 'kctl', 'knode'])
+def test_no_folders_import_each_other_in_a_circle_at_any_depth(package: str) -> None:
+    graph = graph_of(package)
+    folders = {name.rpartition('.')[0] for name in graph} - {''}
+    assert not {folder: found for folder in folders if (found := circles(room_graph(graph, folder)))}
+
+
+def test_the_node_agent_has_at_most_a_dozen_rooms() -> None:
+    assert len(room_graph(graph_of('knode'), 'knode')) <= 12
 
 
 def test_the_strata_name_only_modules_that_exist() -> None:
@@ -238,6 +269,7 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
     ('kcontrol.health', 'if TYPE_CHECKING:\n    from kcontrol.manager import Manager', stratum_breaks),
     ('knode.runtime.x', 'def f():\n    import knode.pods.worker', stratum_breaks),
     ('kapi.storage.x', 'from kapi import server', stratum_breaks),
+    ('kapi.x', 'from kcore.meta import users', old_paths),
     ('kapi.unplaced', '', stratum_breaks),
     ('kapi.x', 'class C:\n' + '    x = 1\n' * CLASS_LINES_MAX, long_classes),
     ('kapi.x', 'import time\ntime.monotonic()', ambient_calls),

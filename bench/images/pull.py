@@ -9,9 +9,9 @@ import time
 
 from bench.common import Figures, emit, now
 from bench.images.lab import Lab, children_cpu_s
+from knode.images.reference import parse
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.reference import parse
 
 
 async def measure(lab: Lab) -> None:

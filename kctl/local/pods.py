@@ -16,9 +16,9 @@ from kcore.env import Env
 from kctl.local.processes import survivors
 from kctl.local.termination import Termination, needs_order
 from knode.node.linux import host
+from knode.pods import memory_volumes
 from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
 from knode.pods.model import SIGNAL_GRACE_S
-from knode.pods.volumes import memory
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
@@ -62,7 +62,7 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
     survivors(shims, asyncio.run(close_all()) + MARGIN_S)
     end_all([pod.state for pod in pods])
     for node in nodes:
-        memory.discard(data / node)
+        memory_volumes.discard(data / node)
         cgroups.discard(env, data / node)
     return len(shims)
 
@@ -70,7 +70,7 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
 def kill_pods(node: Path, env: Env) -> None:
     """End the pods in a node's directory at once, as a power cut would. Its agent must have stopped."""
     end_all([pod.state for pod in _pods(node, env)])
-    memory.discard(node)
+    memory_volumes.discard(node)
     cgroups.discard(env, node)
 
 

@@ -19,8 +19,8 @@ from kctl.errors import CliError, Refused, Unreachable
 from kctl.printers import aligned, to_json
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from knode.images.archive import ArchivedImage, open_archive
+from knode.images.reference import parse
 from knode.images.registry.manifests import wrong_platform
-from knode.images.registry.reference import parse
 from knode.node.errors import ImageError, os_text
 
 MB = 1_000_000

@@ -45,13 +45,13 @@ from knode.pods.checkpoint import Checkpoints
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.host import Host
 from knode.pods.manager import PodManager
+from knode.pods.memory_volumes import Memory
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.objects import ApiObjects
 from knode.pods.static.mirrors import Mirrors
 from knode.pods.static.source import StaticSource
 from knode.pods.stats.collector import Collector
 from knode.pods.statuses import Statuses
-from knode.pods.volumes.memory import Memory
 from knode.pods.watchdog import Watchdog
 from knode.pods.workers import Workers
 from knode.runtime.capabilities import encoded, table

@@ -17,7 +17,7 @@ from kcore.env import Clock, Env
 from kcore.meta.objects import Obj
 from knode.agent.platform import Platform
 from knode.images.catalogue import Image
-from knode.images.registry.reference import parse
+from knode.images.reference import parse
 from knode.images.store import ImageStore
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageError

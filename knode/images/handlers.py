@@ -26,11 +26,11 @@ from kcore.tasks import start_detached, stop
 from knode.images.catalogue import Image
 from knode.images.environments import ID_PREFIX, SCHEME
 from knode.images.layers.stream import CHUNK_BYTES
+from knode.images.reference import parse
 from knode.images.registry import manifests
 from knode.images.registry.download import check_room
 from knode.images.registry.installer import Incoming, Progress
 from knode.images.registry.records import StoredImage
-from knode.images.registry.reference import parse
 from knode.images.store import ImageStore, InUse, Kept
 from knode.node.errors import BadRequestError, ImageError, NotFoundError
 

@@ -20,10 +20,10 @@ from kcore.tasks import start_detached
 from knode.images import catalogue
 from knode.images.catalogue import NAMED, Image
 from knode.images.environments import ID_PREFIX, SCHEME, Capabilities, Environments
+from knode.images.reference import parse
 from knode.images.registry.images import RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.reference import parse
 from knode.node.errors import ImageError, InvalidImageName
 
 log = structlog.get_logger('knode.images')

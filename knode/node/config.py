@@ -44,7 +44,7 @@ class NodeConfig(Config):
     tls_key: Path | None = Field(None, description='Key of --tls-cert.')
     client_ca: Path | None = Field(None, description='CA of trusted client certificates.')
     memory_dir: str = Field(
-        '/dev/shm',  # noqa: S108 — looked at before it is used (knode.pods.volumes.memory)
+        '/dev/shm',  # noqa: S108 — looked at before it is used (knode.pods.memory_volumes)
         description='A tmpfs for Secret and token volumes where pods get no mounts; empty: always use the disk.',
     )
     volume_dir: Path | None = Field(

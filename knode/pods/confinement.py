@@ -23,8 +23,8 @@ from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
 from knode.images.confined import confined, installed
 from knode.images.environments import SCHEME
+from knode.images.reference import parse
 from knode.images.registry.hosts import is_local
-from knode.images.registry.reference import parse
 from knode.node.errors import ContainerConfigError, ImageError, RunError, os_text
 from knode.pods import security
 from knode.pods.host import Host

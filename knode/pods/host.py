@@ -21,9 +21,9 @@ from knode.node.errors import ShimError
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.environment import Downward, Sources
 from knode.pods.isolation import Network
+from knode.pods.memory_volumes import Memory
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.probes.metrics import ProbeMetrics
-from knode.pods.volumes.memory import Memory
+from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.watches import OnChange, Ref
 from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT

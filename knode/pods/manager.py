@@ -29,7 +29,7 @@ from knode.pods.salvage import Salvage
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_mirror, is_static
 from knode.pods.static.mirrors import Mirrors
-from knode.pods.static.reconciler import StaticPods
+from knode.pods.static_pods import StaticPods
 from knode.pods.statuses import Statuses
 from knode.pods.worker import PodWorker
 from knode.pods.workers import Workers

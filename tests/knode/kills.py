@@ -32,7 +32,7 @@ from kcore.env import Env
 from kcore.meta.gvk import PODS
 from knode.network.netns.client import PROGRAM as HOLDER
 from knode.node.machine import short_hash
-from knode.pods.volumes.memory import LINK, discard
+from knode.pods.memory_volumes import LINK, discard
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import MARK

@@ -10,13 +10,13 @@ import pytest
 
 from kcore.env import Env
 from knode.images.layers.store import LayerStore
+from knode.images.reference import parse
 from knode.images.registry.client import Web
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.installer import Installer, Progress
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.puller import Puller
 from knode.images.registry.records import Records
-from knode.images.registry.reference import parse
 from knode.node.linux.userns import Ids
 from tests.registry.content import Content
 from tests.registry.server import RegistryServer

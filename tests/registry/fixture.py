@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from knode.images.registry.reference import parse
+from knode.images.reference import parse
 from tests.registry.recipes import RECIPES
 from tests.registry.server import RegistryServer
 

@@ -8,11 +8,11 @@ import sys
 from pathlib import Path
 
 from kcore.env import Env
+from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.reference import parse
 from knode.node.errors import ImageError
 from tests.registry.content import Entry
 from tests.registry.server import RegistryServer

@@ -18,11 +18,11 @@ import pytest
 from kcore.env import Env
 from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.layers.unpacker import PROGRAM
+from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.reference import parse
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError
 from knode.pods.metrics import KubeletMetrics

@@ -7,9 +7,9 @@ import json
 
 import pytest
 
+from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts, proxy_of
 from knode.images.registry.keyring import Login, of_config, of_secrets
-from knode.images.registry.reference import parse
 from knode.images.registry.tokens import Challenge, challenges
 from knode.node.errors import InvalidImageName
 

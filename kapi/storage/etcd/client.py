@@ -11,11 +11,12 @@ import ssl
 from collections.abc import AsyncGenerator, Callable
 
 from kapi.storage.base import Compacted, FutureRevision, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
-from kapi.storage.etcd import grpc, messages
-from kapi.storage.etcd.grpc import Channel, GrpcError
+from kapi.storage.etcd import messages
 from kapi.storage.etcd.settings import Settings
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.network import grpc
+from kcore.network.grpc import Channel, GrpcError
 from kcore.network.tls import Identity
 from kcore.protobuf import by_number, message
 

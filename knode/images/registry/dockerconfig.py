@@ -15,9 +15,9 @@ import structlog
 
 from kcore.env import Env
 from knode.images.children import run
+from knode.images.reference import DOCKER_HUB
 from knode.images.registry.keyring import Keyring, Login, of_config
 from knode.images.registry.manifests import decode, section
-from knode.images.registry.reference import DOCKER_HUB
 from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')

@@ -9,7 +9,7 @@ from urllib.request import getproxies, proxy_bypass
 
 from yarl import URL
 
-from knode.images.registry.reference import DOCKER_HUB
+from knode.images.reference import DOCKER_HUB
 
 HUB_ADDRESS = 'registry-1.docker.io'
 

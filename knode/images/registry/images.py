@@ -13,6 +13,7 @@ from kcore.env import Env, is_full
 from kcore.network.http import session
 from knode.images.catalogue import Image
 from knode.images.layers.store import LayerStore
+from knode.images.reference import Reference
 from knode.images.registry.client import Web
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import Hosts
@@ -21,7 +22,6 @@ from knode.images.registry.keyring import Keyring
 from knode.images.registry.puller import Puller
 from knode.images.registry.reach import Reach
 from knode.images.registry.records import Records, StoredImage
-from knode.images.registry.reference import Reference
 from knode.node.errors import ImageError
 from knode.node.linux import userns
 

@@ -13,8 +13,8 @@ from pathlib import Path
 from kcore.env import is_full
 from kcore.tasks import causes, start
 from knode.images.layers.store import RECORDS, Layer, LayerStore
+from knode.images.reference import Reference
 from knode.images.registry.records import Records, StoredImage
-from knode.images.registry.reference import Reference
 from knode.node.errors import ImageError
 
 MB = 1_000_000

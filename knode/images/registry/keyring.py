@@ -16,7 +16,7 @@ from typing import Any
 import orjson
 import structlog
 
-from knode.images.registry.reference import DOCKER_HUB
+from knode.images.reference import DOCKER_HUB
 
 log = structlog.get_logger('knode.images')
 

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from knode.images.reference import Reference
 from knode.images.registry import manifests
 from knode.images.registry.client import Repository, Web
 from knode.images.registry.download import download
 from knode.images.registry.installer import Incoming, Installer, Progress
 from knode.images.registry.keyring import Keyring, Login
 from knode.images.registry.records import StoredImage
-from knode.images.registry.reference import Reference
 from knode.images.registry.resolver import Resolved, current_digest, resolve
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 

@@ -17,8 +17,8 @@ import structlog
 from kcore.env import Env
 from kcore.statefile import seal, unseal
 from knode.images.layers.store import name_of
+from knode.images.reference import Reference
 from knode.images.registry.manifests import ImageConfig, digest_of
-from knode.images.registry.reference import Reference
 from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')

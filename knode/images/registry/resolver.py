@@ -8,10 +8,10 @@ import aiohttp
 
 from kcore.meta.objects import Obj
 from kcore.network.http import TooLarge, read_all
+from knode.images.reference import Reference
 from knode.images.registry import manifests
 from knode.images.registry.client import BUSY, Repository
 from knode.images.registry.manifests import Descriptor, ImageConfig, Manifest
-from knode.images.registry.reference import Reference
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 

@@ -2,7 +2,7 @@
 
 Each is a tmpfs in the mount namespace of the pod's shim, on a directory of the pod. So no other pod sees it, nothing
 that cleans the machine's /dev/shm reaches it, and it goes with the pod's last process. The agent writes to it through
-the shim's working directory in /proc. Where the kernel gives no mount namespace, `knode.pods.volumes.memory` stands in.
+the shim's working directory in /proc. Where the kernel gives no mount namespace, `knode.pods.memory_volumes` stands in.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import pytest
 
 from kapi.storage.base import Compacted, KeyExists, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
 from kapi.storage.cache import Cache
-from kapi.storage.etcd import grpc, messages
+from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import Client, Denied
 from kapi.storage.etcd.keyspace import Replaced, State
 from kapi.storage.etcd.members import EtcdMembers
@@ -19,6 +19,7 @@ from kapi.storage.etcd.settings import parse
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
+from kcore.network import grpc
 from tests.etcd import PASSWORD, running
 from tests.kapi.storage.test_conformance import PODS, take
 

@@ -11,9 +11,9 @@ import pytest
 
 from kcore.meta.gvk import EVENTS, PODS, SECRETS
 from kctl.local.pods import kill_pods
+from knode.pods.memory_volumes import LINK
 from knode.pods.model import Start
 from knode.pods.plan import decide
-from knode.pods.volumes.memory import LINK
 from tests.hush import hushed
 from tests.knode.agent.test_agent_e2e import client, running, wait_for, world  # noqa: F401 — fixtures
 from tests.knode.agent_world import World, pod

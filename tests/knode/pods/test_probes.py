@@ -13,10 +13,10 @@ from kcore.env import Env
 from kcore.sim import World
 from knode.node.errors import ShimError
 from knode.pods.model import View
+from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.probes.checks import http_get
 from knode.pods.probes.grpc import grpc_health
 from knode.pods.probes.manager import Prober
-from knode.pods.probes.metrics import ProbeMetrics
 from knode.runtime.driver import NS
 from tests.wire import awkward_json
 from tests.wire import server as web_server

@@ -16,7 +16,7 @@ import pytest
 from kcore.metrics import CollectorRegistry, render
 from knode.node.config import NodeConfig
 from knode.pods.paths import Paths
-from knode.pods.probes.metrics import ProbeMetrics
+from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.stats import network
 from knode.pods.stats.collector import Collector
 from knode.pods.stats.disks import Disks

@@ -19,12 +19,12 @@ from kctl.testing.rig import VirtualNode
 from knode.images.catalogue import Image
 from knode.node.errors import ContainerConfigError, VolumeError
 from knode.pods.environment import Downward
+from knode.pods.memory_volumes import LINK, Memory, discard
 from knode.pods.steps.names import Names
 from knode.pods.steps.step import Container
 from knode.pods.steps.volumes import sub_path
 from knode.pods.volumes import payload
 from knode.pods.volumes.manager import Volumes
-from knode.pods.volumes.memory import LINK, Memory, discard
 from knode.pods.volumes.payload import File
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.table import TYPES
@@ -375,7 +375,7 @@ async def test_a_memory_directory_that_other_users_can_enter_is_not_used(volumes
 
 
 def test_volumes_left_in_memory_are_found_by_the_next_agent_and_by_the_nodes_removal(tmp_path, monkeypatch):
-    monkeypatch.setattr('knode.pods.volumes.memory._file_system', lambda path: 'tmpfs')
+    monkeypatch.setattr('knode.pods.memory_volumes._file_system', lambda path: 'tmpfs')
     (tmp_path / 'shm').mkdir()
     (tmp_path / 'n1').mkdir()
 
@@ -397,7 +397,7 @@ def test_volumes_left_in_memory_are_found_by_the_next_agent_and_by_the_nodes_rem
 
 
 def test_a_directory_on_a_disk_is_not_used_for_volumes_in_memory(tmp_path, monkeypatch):
-    monkeypatch.setattr('knode.pods.volumes.memory._file_system', lambda path: 'ext4')
+    monkeypatch.setattr('knode.pods.memory_volumes._file_system', lambda path: 'ext4')
     assert Memory.open(str(tmp_path), tmp_path).directory('u1') is None
     assert Memory.open('', tmp_path).directory('u1') is None
     assert not list(tmp_path.iterdir())

@@ -9,7 +9,7 @@ import pytest
 
 from knode.node.config import NodeConfig
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.probes.metrics import ProbeMetrics
+from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.stats.collector import Collector
 from knode.pods.workers import Workers
 from knode.server.access import Access
