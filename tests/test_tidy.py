@@ -232,6 +232,11 @@ def test_the_node_agent_has_at_most_a_dozen_rooms() -> None:
     assert len(room_graph(graph_of('knode'), 'knode')) <= 12
 
 
+def test_the_pods_know_no_runtime_driver_but_by_its_interface() -> None:
+    drivers = {'knode.runtime.process', 'knode.runtime.simulated'}
+    assert not [name for name, targets in graph_of('knode').items() if '.pods.' in name and targets & drivers]
+
+
 def test_the_strata_name_only_modules_that_exist() -> None:
     assert not DEPTHS.keys() - ALL.keys()
 

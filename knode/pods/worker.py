@@ -37,7 +37,6 @@ from knode.pods.start import Starter
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static, retired
 from knode.pods.volumes.manager import Volumes
-from knode.runtime.simulated import SimulatedDriver
 
 log = structlog.get_logger('knode.worker')
 
@@ -77,8 +76,7 @@ class PodWorker:
         """Take a new version of the pod from the API."""
         if any(pod['metadata'].get(k) != self.state.pod['metadata'].get(k) for k in ('labels', 'annotations')):
             self._volumes.stale.set()
-            if isinstance(self.state.driver, SimulatedDriver):
-                self.state.driver.rescript(self.state.uid, pod['metadata'].get('annotations') or {})
+            self.state.driver.reannotate(self.state.uid, pod['metadata'].get('annotations') or {})
         self.reporter.observe(pod, self._pulls.seconds)
         if is_pod_finished(pod) and not self.state.ended and not is_static(pod):
             status = pod['status']

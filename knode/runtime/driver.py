@@ -295,6 +295,15 @@ class RuntimeDriver(Protocol):
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:
         """Change these fields of a record's `Facts`, durably."""
 
+    def reannotate(self, uid: str, annotations: Mapping[str, str]) -> None:
+        """Take the pod's changed annotations, which replace those of its `Sandbox`."""
+
+    def probe_result(self, uid: str, container_id: str, probe: str) -> bool | None:
+        """Whether the container passes its `readinessProbe`, `livenessProbe` or `startupProbe`.
+
+        None if the driver does not decide that: the agent then runs the probe.
+        """
+
     async def exec(self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams) -> int:
         """Run a command beside the container, with its user, environment and working directory, until it ends.
 

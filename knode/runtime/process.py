@@ -246,6 +246,12 @@ class ProcessDriver:
         pod = self._pod(handle)
         pod.take(await pod.shim().call('annotate', container=container_id, meta=dict(changes)))
 
+    def reannotate(self, uid: str, annotations: Mapping[str, str]) -> None:
+        return
+
+    def probe_result(self, uid: str, container_id: str, probe: str) -> bool | None:
+        return None
+
     async def exec(self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams) -> int:
         pod = self._pod(handle)
         record = pod.records.get(container_id)

@@ -134,7 +134,7 @@ class SimulatedDriver:
     def _program(self, spec: ContainerSpec) -> scripts.Program:
         return scripts.program_of(self._programs, spec.facts.image)
 
-    def rescript(self, uid: str, annotations: Mapping[str, str]) -> None:
+    def reannotate(self, uid: str, annotations: Mapping[str, str]) -> None:
         """Make the pod's running containers follow the script in its new annotations."""
         if (pod := self._pods.get(uid)) is None:
             return
@@ -146,7 +146,7 @@ class SimulatedDriver:
             except ValueError as e:
                 log.warning('a changed script was ignored', uid=uid, err=f'{PREFIX}{e}')
 
-    def passes(self, uid: str, container_id: str, probe: str) -> bool:
+    def probe_result(self, uid: str, container_id: str, probe: str) -> bool:
         """The scripted result of a `readinessProbe`, `livenessProbe` or `startupProbe`."""
         attempt = self._attempts(uid).get(container_id)
         return attempt is not None and attempt.passes(probe)

@@ -28,7 +28,6 @@ from knode.pods.probes.grpc import grpc_health
 from knode.pods.probes.network import toward
 from knode.pods.state import PodState
 from knode.runtime.driver import Record
-from knode.runtime.simulated import SimulatedDriver
 
 log = structlog.get_logger('knode.probes')
 
@@ -52,7 +51,7 @@ class Prober:
 
     def checks(self) -> dict[str, Checks]:
         found = {i: Checks(s.started, s.ready, s.failed) for i, s in self._states.items()}
-        if isinstance(self._pod.driver, SimulatedDriver):  # scripted readiness needs no probe
+        if self._pod.driver.capabilities.simulated:  # scripted readiness needs no probe
             records = self._pod.records()
             for c, _ in containers_of(self._pod.pod['spec']):
                 for r in () if 'readinessProbe' in c else records.get(c['name'], ()):
@@ -129,9 +128,9 @@ class Prober:
 
     def _scripted(self, key: str, r: Record) -> Outcome | None:
         """The scripted probe result of a simulated container; None for a real container."""
-        if not isinstance(driver := self._pod.driver, SimulatedDriver):
+        if (passed := self._pod.driver.probe_result(self._pod.uid, r.id, key)) is None:
             return None
-        return (True, '') if driver.passes(self._pod.uid, r.id, key) else (False, 'simulated failure')
+        return (True, '') if passed else (False, 'simulated failure')
 
     def _is_over(self, key: str, state: _State) -> bool:
         """Whether a probe can stop. In a pod that ends or a container that failed, only the readiness probe goes on."""

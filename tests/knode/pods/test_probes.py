@@ -17,7 +17,7 @@ from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.probes.checks import http_get
 from knode.pods.probes.grpc import grpc_health
 from knode.pods.probes.manager import Prober
-from knode.runtime.driver import NS
+from knode.runtime.driver import NS, Capabilities
 from tests.wire import awkward_json
 from tests.wire import server as web_server
 
@@ -38,7 +38,7 @@ class Subject:
         self.asked: list[tuple[float, str]] = []
         self.answer = lambda argv: 0
         self.handle, self.address, self.uid = 'h', '127.0.0.1', 'u1'
-        self.driver = SimpleNamespace(exec=self._exec)
+        self.driver = SimpleNamespace(exec=self._exec, capabilities=Capabilities(), probe_result=lambda *_: None)
 
     @property
     def age(self) -> float:
