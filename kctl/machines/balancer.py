@@ -10,11 +10,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Collection, Sequence
-from typing import NoReturn, cast
+from typing import NoReturn
 
 import structlog
 
 from kcore.env import Env
+from kcore.network.relay import End
 from kcore.tasks import start
 from kctl.local.layout import join
 
@@ -28,47 +29,7 @@ TESTS_MAX = 25
 """For one unanswered request. Input of an `exec` may never get an answer."""
 
 
-class _End(asyncio.Protocol):
-    """One side of a relayed connection."""
-
-    transport: asyncio.Transport
-    peer: _End | None = None
-
-    def __init__(self) -> None:
-        self._early: list[bytes] = []
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
-
-    def attach(self, peer: _End) -> None:
-        self.peer = peer
-        if self.transport.is_closing():
-            peer.transport.close()
-        elif self._early:
-            self.transport.resume_reading()
-            self.data_received(b''.join(self._early))
-
-    def data_received(self, data: bytes) -> None:
-        if self.peer is None:
-            self._early.append(data)
-            self.transport.pause_reading()
-        elif not self.peer.transport.is_closing():
-            self.peer.transport.write(data)
-
-    def pause_writing(self) -> None:
-        if self.peer is not None and not self.peer.transport.is_closing():
-            self.peer.transport.pause_reading()
-
-    def resume_writing(self) -> None:
-        if self.peer is not None and not self.peer.transport.is_closing():
-            self.peer.transport.resume_reading()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if self.peer is not None:
-            self.peer.transport.close()
-
-
-class _ServerEnd(_End):
+class _ServerEnd(End):
     def __init__(self, balancer: Balancer, address: Address) -> None:
         super().__init__()
         self._balancer, self.address = balancer, address
@@ -83,7 +44,7 @@ class _ServerEnd(_End):
         super().connection_lost(exc)
 
 
-class _ClientEnd(_End):
+class _ClientEnd(End):
     def __init__(self, balancer: Balancer) -> None:
         super().__init__()
         self._balancer = balancer

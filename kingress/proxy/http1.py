@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
+from kcore.network.relay import End
 from kingress.proxy.peers import HEAD_BYTES_MAX
 from kingress.routing.messages import HOP_BY_HOP, Header, Malformed, Message
 
@@ -101,30 +102,24 @@ def tunnel(first: object, second: object) -> None:
     """From now on, copy bytes between two connections. Only HTTP/1.1 switches protocols."""
     assert isinstance(first, Http1)
     assert isinstance(second, Http1)
-    for own, other in ((first, second), (second, first)):
-        own.transport.set_protocol(_Tunnel(own, other))
-        own._read(True)
+    up, down = _Tunnel(first), _Tunnel(second)
+    up.attach(down)
+    down.attach(up)
     first._write(second.rest)
     second._write(first.rest)
 
 
-class _Tunnel(asyncio.Protocol):
-    """One end of an upgraded connection, such as a WebSocket."""
+class _Tunnel(End):
+    """One end of an upgraded connection, such as a WebSocket. It takes over the transport of `own`."""
 
-    def __init__(self, own: Http1, other: Http1) -> None:
-        self._own, self._other = own, other
-
-    def data_received(self, data: bytes) -> None:
-        self._other._write(data)
-
-    def pause_writing(self) -> None:
-        self._other._read(False)
-
-    def resume_writing(self) -> None:
-        self._other._read(True)
+    def __init__(self, own: Http1) -> None:
+        super().__init__()
+        self._own, self.transport = own, own.transport
+        own.transport.set_protocol(self)
+        own._read(True)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._other.transport.close()
+        super().connection_lost(exc)
         self._own.connection_lost(exc)
 
 
