@@ -13,15 +13,27 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import cast
 
-DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
-END_STREAM, ACK, END_HEADERS = 1, 1, 4
-WINDOW = (1 << 31) - 1
+from kcore.network.http2.frames import (
+    ACK,
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    GOAWAY,
+    HEAD,
+    HEADERS,
+    PING,
+    PREFACE,
+    RST_STREAM,
+    SETTINGS,
+    WINDOW_MAX,
+    WINDOW_UPDATE,
+    frame,
+)  # fmt: skip
+from kcore.protobuf import read_varint
+
 REFILL_BYTES = 1 << 30
 """Received bytes after which the window is opened again."""
-FRAME_HEAD = struct.Struct('>IBI')
-"""The HTTP/2 frame header: length and type, flags, stream."""
 MESSAGE_HEAD = struct.Struct('>xI')
-PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 
 
 class GrpcError(Exception):
@@ -97,7 +109,7 @@ class Channel(asyncio.Protocol):
         block = self._headers.get(path)
         if block is None:
             block = self._headers[path] = _header_block(path, self._authority)
-        self._post(_frame(HEADERS, END_HEADERS, call.number, block))
+        self._post(frame(HEADERS, END_HEADERS, call.number, block))
         return call
 
     def _post(self, data: bytes) -> None:
@@ -114,9 +126,9 @@ class Channel(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        settings = (4).to_bytes(2, 'big') + WINDOW.to_bytes(4, 'big')  # SETTINGS_INITIAL_WINDOW_SIZE
-        window = (WINDOW - 65_535).to_bytes(4, 'big')
-        self._transport.write(PREFACE + _frame(SETTINGS, 0, 0, settings) + _frame(WINDOW_UPDATE, 0, 0, window))
+        settings = (4).to_bytes(2, 'big') + WINDOW_MAX.to_bytes(4, 'big')  # SETTINGS_INITIAL_WINDOW_SIZE
+        window = (WINDOW_MAX - 65_535).to_bytes(4, 'big')
+        self._transport.write(PREFACE + frame(SETTINGS, 0, 0, settings) + frame(WINDOW_UPDATE, 0, 0, window))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
@@ -128,7 +140,7 @@ class Channel(asyncio.Protocol):
         buffer = self._buffer + data if self._buffer else data
         at, end = 0, len(buffer)
         while end - at >= 9:
-            head, flags, number = FRAME_HEAD.unpack_from(buffer, at)
+            head, flags, number = HEAD.unpack_from(buffer, at)
             stop = at + 9 + (head >> 8)
             if stop > end:
                 break
@@ -142,15 +154,15 @@ class Channel(asyncio.Protocol):
             self._account(call, len(payload))
             if call is not None:
                 self._message(call, payload)
-        elif kind in (HEADERS, RESET):
-            if flags & END_STREAM or kind == RESET:
+        elif kind in (HEADERS, RST_STREAM):
+            if flags & END_STREAM or kind == RST_STREAM:
                 call = self._calls.pop(number, None)
                 if call is not None:
                     call.on_end(payload)
         elif kind == SETTINGS and not flags & ACK:
-            self._post(_frame(SETTINGS, ACK, 0, b''))
+            self._post(frame(SETTINGS, ACK, 0, b''))
         elif kind == PING and not flags & ACK:
-            self._post(_frame(PING, ACK, 0, payload))
+            self._post(frame(PING, ACK, 0, payload))
         elif kind == GOAWAY:
             self.close()
 
@@ -165,21 +177,17 @@ class Channel(asyncio.Protocol):
     def _account(self, call: Call | None, size: int) -> None:
         self._received += size
         if self._received >= REFILL_BYTES:
-            self._post(_frame(WINDOW_UPDATE, 0, 0, self._received.to_bytes(4, 'big')))
+            self._post(frame(WINDOW_UPDATE, 0, 0, self._received.to_bytes(4, 'big')))
             self._received = 0
         if call is not None:
             call.received += size
             if call.received >= REFILL_BYTES:
-                self._post(_frame(WINDOW_UPDATE, 0, call.number, call.received.to_bytes(4, 'big')))
+                self._post(frame(WINDOW_UPDATE, 0, call.number, call.received.to_bytes(4, 'big')))
                 call.received = 0
 
 
-def _frame(kind: int, flags: int, number: int, payload: bytes) -> bytes:
-    return b''.join((len(payload).to_bytes(3, 'big'), bytes((kind, flags)), number.to_bytes(4, 'big'), payload))
-
-
 def _data(number: int, message: bytes, flags: int) -> bytes:
-    return _frame(DATA, flags, number, b'\0' + len(message).to_bytes(4, 'big') + message)
+    return frame(DATA, flags, number, b'\0' + len(message).to_bytes(4, 'big') + message)
 
 
 def _header_block(path: str, authority: bytes) -> bytes:
@@ -198,30 +206,19 @@ def _header_block(path: str, authority: bytes) -> bytes:
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """The number and value of each field of a protobuf message. Raises IndexError or ValueError for malformed data."""
+    """The number and value of each field of a protobuf message. Raises ValueError for malformed data."""
     at, end = 0, len(data)
     while at < end:
-        tag, at = _read_varint(data, at)
+        tag, at = read_varint(data, at)
         if tag & 7 == 0:
-            value, at = _read_varint(data, at)
+            value, at = read_varint(data, at)
             yield tag >> 3, value
         elif tag & 7 == 2:
-            size, at = _read_varint(data, at)
+            size, at = read_varint(data, at)
             yield tag >> 3, data[at : at + size]
             at += size
         else:
             raise ValueError(f'wire type {tag & 7}')
-
-
-def _read_varint(data: bytes, at: int) -> tuple[int, int]:
-    value = shift = 0
-    while True:
-        byte = data[at]
-        at += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, at
-        shift += 7
 
 
 def integer(data: bytes, number: int) -> int:

@@ -17,7 +17,13 @@ from h2.connection import H2Connection
 from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes
 
-CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, UNAVAILABLE = 1, 2, 4, 14
+CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, UNIMPLEMENTED, UNAVAILABLE = 1, 2, 4, 8, 12, 14
+CODE_NAMES = (
+    'OK', 'Canceled', 'Unknown', 'InvalidArgument', 'DeadlineExceeded', 'NotFound', 'AlreadyExists', 'PermissionDenied',
+    'ResourceExhausted', 'FailedPrecondition', 'Aborted', 'OutOfRange', 'Unimplemented', 'Internal', 'Unavailable',
+    'DataLoss', 'Unauthenticated',
+)  # fmt: skip
+_CODES = {b'%d' % code: code for code in range(len(CODE_NAMES))}
 WINDOW_BYTES = 4 << 20
 """Unread bytes of one call at which the server has to pause."""
 Metadata = Sequence[tuple[bytes, bytes]]
@@ -52,12 +58,14 @@ class Call:
         self.end = self.end or end
         self._changed.set()
 
-    async def read(self) -> bytes:
+    async def read(self, bytes_max: int = 1 << 32) -> bytes:
         """The next message. Raises GrpcError, OSError."""
         buffer = self._buffer
         while len(buffer) < (stop := 5 + int.from_bytes(buffer[1:5])):
             if self.end is not None:
                 raise self.end
+            if stop - 5 > bytes_max:
+                raise GrpcError(RESOURCE_EXHAUSTED, f'grpc: received message larger than max ({bytes_max} bytes)')
             if self._unacknowledged >= WINDOW_BYTES // 2:
                 self._channel.acknowledge(self._unacknowledged, self._stream)
                 self._unacknowledged = 0
@@ -192,7 +200,7 @@ class Channel(asyncio.Protocol):
             case events.ResponseReceived() | events.TrailersReceived() if call and event.stream_ended:
                 trailers = dict(event.headers)
                 text = unquote(trailers.get(b'grpc-message', b'the call ended'))
-                call.finish(GrpcError(int(trailers.get(b'grpc-status', 0)) or UNAVAILABLE, text))
+                call.finish(GrpcError(_CODES.get(trailers.get(b'grpc-status', b'0'), UNKNOWN) or UNAVAILABLE, text))
             case events.StreamReset() | events.StreamEnded() if call:
                 call.finish(ConnectionError('the call ended without a gRPC status'))
             case events.ConnectionTerminated():

@@ -24,7 +24,6 @@ from knode.pods.execute import capture
 from knode.pods.host import Host
 from knode.pods.model import WHERE, Checks, View, containers_of
 from knode.pods.probes.checks import Outcome, http_get, port_number, tcp_connect
-from knode.pods.probes.grpc import grpc_health
 from knode.pods.probes.network import toward
 from knode.pods.state import PodState
 from knode.runtime.driver import Record
@@ -182,6 +181,8 @@ class Prober:
                 tcp = probe['tcpSocket']
                 return await tcp_connect(env, tcp.get('host') or address, port_number(c, tcp['port']), timeout_s)
             if 'grpc' in probe:
+                from knode.pods.probes.grpc import grpc_health  # noqa: PLC0415 — few pods need `h2`
+
                 return await grpc_health(
                     env, address, int(probe['grpc']['port']), probe['grpc'].get('service') or '', timeout_s
                 )
