@@ -11,27 +11,9 @@ from __future__ import annotations
 import contextlib
 import logging
 import sys
-from collections.abc import Iterator
 from typing import Literal
 
-
-@contextlib.contextmanager
-def _hidden(module: str) -> Iterator[None]:
-    """Make `module` unimportable within the block."""
-    held = sys.modules.get(module)
-    sys.modules[module] = None  # type: ignore[assignment]
-    try:
-        yield
-    finally:
-        del sys.modules[module]
-        if held is not None:
-            sys.modules[module] = held
-
-
-# structlog draws tracebacks with `rich` if it is installed, and imports it before that can be configured.
-# Two of our dependencies bring it: every component would start 35 ms of CPU later and carry 5 MB that nothing uses.
-with _hidden('rich'):
-    import structlog
+import structlog
 
 Level = Literal['debug', 'info', 'warning', 'error']
 
@@ -53,9 +35,9 @@ def setup(component: str, *, level: Level = 'info', json: bool | None = None, fi
     final: no other setup follows in this process or its forks, so loggers keep this one, which is faster.
     """
     plain = not sys.stderr.isatty() if json is None else json
-    renderer: structlog.types.Processor = (
-        structlog.processors.JSONRenderer() if plain else structlog.dev.ConsoleRenderer()
-    )
+    # With `rich` installed, the default formatter would print local variables, which may hold Secret data.
+    console = structlog.dev.ConsoleRenderer(exception_formatter=structlog.dev.plain_traceback)
+    renderer: structlog.types.Processor = structlog.processors.JSONRenderer() if plain else console
     structlog.configure(
         processors=[
             structlog.contextvars.merge_contextvars,

@@ -3,7 +3,6 @@
 from kcore import imports
 
 with imports.quickly():
-    import kcore.log  # noqa: F401 — first, so that structlog does not import rich
     from kctl.testing.calls import Call, Calls
     from kctl.testing.core import Cluster
     from kctl.testing.errors import ClusterFailed, UsageError

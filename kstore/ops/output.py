@@ -7,12 +7,6 @@ from collections.abc import Sequence
 from typing import Any
 
 import orjson
-from rich.console import Console
-from rich.table import Table
-from rich.text import Text
-
-WIDTH_MAX = 10_000
-"""The width of a table that is not printed to a terminal, so large that nothing wraps."""
 
 
 class UsageError(Exception):
@@ -24,19 +18,16 @@ class Output:
 
     def __init__(self, json: bool) -> None:
         self.json = json
-        self._console = Console(width=None if sys.stdout.isatty() else WIDTH_MAX)
 
     def rows(self, columns: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
         if self.json:
             for row in rows:
                 self.object(dict(zip(columns, row, strict=True)))
             return
-        table = Table(box=None, header_style='bold', pad_edge=False)
-        for column in columns:
-            table.add_column(column.upper(), overflow='fold')
-        for row in rows:
-            table.add_row(*(Text(_harmless(str(cell))) for cell in row))
-        self._console.print(table)
+        lines = [[column.upper() for column in columns], *([_harmless(str(cell)) for cell in row] for row in rows)]
+        widths = [max(map(len, column)) for column in zip(*lines, strict=True)][:-1]
+        for *cells, last in lines:
+            print(*(cell.ljust(width) for cell, width in zip(cells, widths, strict=True)), last, sep='  ')
 
     def object(self, value: dict[str, Any]) -> None:
         if self.json:
@@ -44,7 +35,7 @@ class Output:
             sys.stdout.flush()
         else:
             line = ' '.join(f'{k}={_harmless(str(v))}' for k, v in value.items())
-            self._console.print(line, soft_wrap=True, highlight=False, markup=False)
+            print(line, flush=True)
 
 
 def show(data: bytes) -> str:

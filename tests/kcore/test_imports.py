@@ -79,10 +79,10 @@ def test_a_failed_import_restores_all_that_was_patched():
 
 
 UNUSED = {
-    'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography rich kapi',
-    'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'kapi kcontrol kstore knode.pods rich',
+    'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography kapi',
+    'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'kapi kcontrol kstore knode.pods',
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
-    'kctl.testing': 'rich kstore h2 jsonschema_rs',
+    'kctl.testing': 'kstore h2 jsonschema_rs',
 }
 REPORT = """
 import sys

@@ -7,26 +7,21 @@ import json
 import subprocess
 import sys
 
-import pytest
 import structlog
 
 from kcore import log
 
-START = """
-import runpy, sys
-sys.argv = [sys.argv[1], '--help']
-try:
-    runpy.run_module(sys.argv[0], run_name='__main__')
-except SystemExit:
-    print('structlog' in sys.modules, 'rich' in sys.modules)
-"""
 
-
-@pytest.mark.e2e
-@pytest.mark.parametrize('package', ['kstore', 'kapi', 'kcontrol', 'knode'])
-def test_no_component_imports_the_library_for_terminal_tracebacks(package: str) -> None:
-    said = subprocess.run([sys.executable, '-c', START, package], check=True, capture_output=True, text=True)
-    assert said.stdout.splitlines()[-1] == 'True False'
+def test_a_traceback_on_a_terminal_shows_no_local_variables(monkeypatch):
+    monkeypatch.setattr(sys, 'stderr', stream := io.StringIO())
+    log.setup('x', json=False, final=False)
+    password = 'a' * 3 + 'secret'
+    try:
+        raise ValueError(len(password))
+    except ValueError:
+        structlog.get_logger().exception('failed')
+    assert 'ValueError: 9' in stream.getvalue()
+    assert password not in stream.getvalue()
 
 
 def test_a_line_that_cannot_be_written_does_not_fail_the_caller():
