@@ -24,9 +24,9 @@ log = structlog.get_logger('kctl.balancer')
 Address = tuple[str, int]
 SILENCE_S = 0.2
 CONNECT_S, LAST_CONNECT_S = 0.4, 5.0
-"""For a connection to a server, and for a second attempt after all servers have failed."""
+"""The timeouts for connecting to a server, and for a second attempt after all servers have failed."""
 TESTS_MAX = 25
-"""For one unanswered request. Input of an `exec` may never get an answer."""
+"""Most tests of a server for one unanswered request. The input of an `exec` may never get an answer."""
 
 
 class _ServerEnd(End):
@@ -76,7 +76,7 @@ class Balancer:
         return _ClientEnd(self)
 
     def update(self, servers: Sequence[Address], unhealthy: Collection[Address] = ()) -> None:
-        """servers: the preferred one first."""
+        """Set the API servers, the preferred one first, and those of them that are unhealthy."""
         self._servers, self._down = servers, set(unhealthy)
         self._close_dead()
 
@@ -119,7 +119,7 @@ class Balancer:
             await asyncio.gather(*map(self._test, {end.address for end, waited in self.unanswered.items() if waited}))
 
     async def _test(self, address: Address) -> None:
-        """Two attempts, because one packet may be lost."""
+        """Test whether a server accepts connections. It gets two attempts, because one packet may be lost."""
         if end := await self._dial(address, CONNECT_S) or await self._dial(address, CONNECT_S):
             end.transport.close()
         else:
@@ -127,7 +127,7 @@ class Balancer:
             self._close_dead()
 
     def _close_dead(self) -> None:
-        """Without a healthy server, clients gain nothing from a new connection."""
+        """Close the connections to dead servers, unless no server is healthy: then a new connection would not help."""
         healthy = set(self._servers) - self._down
         if healthy and (dead := [end for end in self.open if end.address not in healthy]):
             log.warning('API servers were abandoned', servers=sorted({join(end.address) for end in dead}))

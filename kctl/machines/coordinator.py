@@ -80,7 +80,7 @@ class Coordinator:
         self._named, self._tainted = named, not layout.is_server
         self._recorded = self._rivals = split.load(layout, self._env)
         self._unchallenged = self._env.clock.monotonic()
-        """When no rival was known, or the own side served, for the last time."""
+        """The last time at which no rival was known, or this machine's own side served."""
         self._info = Informer(client, CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={NAME}')
         self._node = Informer(client, NODES, field_selector=f'metadata.name={layout.machine}')
         for informer in (self._info, self._node):
@@ -97,7 +97,7 @@ class Coordinator:
                 task.cancel()
 
     def _balance(self) -> None:
-        """A server prefers its own API server. Agents spread over all of them."""
+        """Update the balancer's servers. A server prefers its own API server, and agents spread over all of them."""
         roster, uid = self._roster, self._layout.uid
         servers = [server for name, server in roster.servers.items() if name not in self._rivals]
         servers.sort(key=lambda s: (s.uid != uid, zlib.crc32(f'{uid}{s.uid}'.encode())))
@@ -179,7 +179,7 @@ class Coordinator:
             await self._client.patch(NODES, self._layout.machine, patch)
 
     async def _apply_taints(self) -> None:
-        """Once for each start of a server. A node agent may set taints only when it creates its Node."""
+        """Apply a server's taints, once per start. A node agent may set taints only when it creates its Node."""
         if self._tainted or (node := self._node.store.get(self._layout.machine)) is None:
             return
         have, wanted = node['spec'].get('taints') or [], [taint_of(text) for text in self._layout.node_taints]

@@ -23,7 +23,7 @@ from kctl.machines.sealing import Unreadable
 log = structlog.get_logger('kctl.coordinator')
 
 GENERATION_FILE = 'generation'
-"""In an agent's `pki`: the generation of the cluster's keys when its certificates were last replaced."""
+"""The file in an agent's `pki` with the generation of the cluster's keys when its certificates were last replaced."""
 
 
 class AgentDuties:
@@ -33,7 +33,7 @@ class AgentDuties:
         self.generation = self._disk.read(self._file).decode()
 
     async def perform(self, roster: Roster, *, published: bool) -> bool:
-        """Returns whether nothing is left to do."""
+        """Follow the roster's authority and keys. Returns whether nothing is left to do."""
         own = self._credentials
         if self._disk.read(own.authority) != roster.authority.encode():
             self._disk.replace(own.authority, roster.authority.encode(), 0o644)
@@ -57,7 +57,7 @@ class ServerDuties:
         self._granted = False
 
     async def perform(self, roster: Roster, *, published: bool) -> bool:
-        """published: the API has this roster. Returns whether nothing is left to do."""
+        """Do a server's duties, and return whether nothing is left to do. published: the API has this roster."""
         lay = self._layout
         self.renew(roster)
         if not self._granted:
@@ -78,7 +78,7 @@ class ServerDuties:
         return True
 
     def renew(self, roster: Roster) -> None:
-        """Certificates that are due, and kubeconfigs after a change of servers."""
+        """Renew the certificates that are due, and the kubeconfigs after a change of servers."""
         if self._urls != roster.urls() or not self._fresh[0] <= self._env.clock.wall() < self._fresh[1]:
             plan = ServerPlan(self._layout, self._env)
             plan.prepare()
@@ -109,7 +109,7 @@ class ServerDuties:
         log.info('shared keys installed', generation=generation)
 
     async def _signal(self) -> None:
-        """The request is deleted first, so that it is executed at most once."""
+        """Carry out a request of `kctl cluster kill`. It is deleted first, so that it is executed at most once."""
         taken: list[tuple[str, str] | None] = []
         await change(self._client, self._layout, lambda r: taken.append(r.signals.pop(self._layout.machine, None)))
         if request := taken[-1]:

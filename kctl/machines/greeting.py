@@ -35,7 +35,7 @@ def say(text: str) -> None:
 
 
 def start(layout: MachineLayout, env: Env) -> None:
-    """In a child process, because the supervisor has no event loop."""
+    """Print the start-up progress from a child process, because the supervisor has no event loop."""
     say(f'✓ {layout.machine} at {layout.ip}; data and logs are in {layout.data}')
     parent, greeting = os.getpid(), Greeting(layout, env)
     if os.fork() == 0:
@@ -71,7 +71,7 @@ class Greeting:
         say(f'{lay.machine} is ready. Ctrl-C stops this machine and its pods.')
 
     async def _ready(self, client: Client) -> bool:
-        """The lease tells a running agent from the status that an earlier one has left."""
+        """Wait until the node is ready. Its lease distinguishes a running agent from the status of an earlier one."""
         name = self._layout.machine
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PATIENCE_S):

@@ -25,7 +25,7 @@ NEW_TOKEN = '`kctl token create --role server` on a server prints a new one'  # 
 
 
 async def join(base: Layout, options: Options, found: Discovery, env: Env, *, server: bool) -> MachineLayout:
-    """Raises ClusterError, JoinError, ClientError."""
+    """Join this machine to a cluster. Raises ClusterError, JoinError, ClientError."""
     roster = verified(found.data, found.authority.decode())
     if roster is None:
         raise ClusterError('that cluster was not started by `kctl server`, so no server can join it.')
@@ -81,7 +81,7 @@ async def _shared_keys(client: Client, found: Discovery, roster: Roster) -> keys
 
 
 async def _check_name(client: Client, layout: MachineLayout, roster: Roster) -> None:
-    """A Node of this name and address is an earlier installation on this very machine."""
+    """Refuse a name that is taken. A Node of this name and address is an earlier installation on this machine."""
     for name, server in roster.servers.items():
         if server.ip == layout.ip:
             raise ClusterError(f'{layout.ip} belongs to the server {name}; `kctl machines remove {name}` frees it.')

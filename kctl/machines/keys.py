@@ -25,7 +25,7 @@ NAMESPACE = 'kube-system'
 
 
 def secret_name(purpose: str) -> str:
-    """purpose: the id of a token, or a generation."""
+    """The name of the Secret that carries the keys for the id of a token, or for a generation."""
     return f'kubeling-keys-{purpose}'
 
 
@@ -65,6 +65,6 @@ class SharedKeys:
 
     @staticmethod
     def from_secret(secret: Obj, key: str) -> SharedKeys:
-        """Raises Unreadable."""
+        """Decrypt the keys in a Secret. Raises Unreadable."""
         content = orjson.loads(sealing.unseal(base64.b64decode(secret['data']['keys']), key))
         return SharedKeys(content['files'], content['storage'])

@@ -54,11 +54,11 @@ class Start(Asked):
     data: Path
     options: Options
     token: Callable[[], str] = str
-    """Called only if the machine has to join."""
+    """Returns the join token. It is called only if the machine has to join."""
 
 
 def run(start: Start, env: Env) -> None:
-    """Raises ClusterError."""
+    """Start the machine and supervise it. Raises ClusterError."""
     with contextlib.ExitStack() as locked:
         if inherited := os.environ.pop(LISTENER_VARIABLE, ''):
             layout = load_machine(start.data, env)
@@ -88,7 +88,7 @@ def run(start: Start, env: Env) -> None:
 
 
 def require_stopped(data: Path, env: Env) -> None:
-    """Also ends the components that have outlived a killed supervisor. Raises ClusterError."""
+    """Raise ClusterError if the machine runs, and end the components that have outlived a killed supervisor."""
     layout = Layout.load_or_default(data, env)
     for process in clusters.of(layout, env).values():
         raise ClusterError(f'{data} is in use by process {process.pid}; `{hints.cluster(layout, "down")}` stops it.')
@@ -160,7 +160,10 @@ async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) 
 
 
 def _updated(saved: MachineLayout, options: Options, heard: Heard) -> MachineLayout:
-    """An agent that has lost its address takes the one from which it reaches a server. Raises ClusterError."""
+    """The saved layout with the new options.
+
+    An agent that has lost its address takes the one that reaches a server. Raises ClusterError.
+    """
     layout = options.applied(saved)
     if layout.ip not in own_addresses():
         if layout.is_server:

@@ -20,18 +20,18 @@ from kstore.errors import StoreError
 VOTERS_MAX = 5
 CONNECT_S = 3.0
 Status = Mapping[str, Any]
-"""As `StoreClient.status` returns it."""
+"""A member's status, as `StoreClient.status` returns it."""
 
 
 def new_id(env: Env) -> int:
-    """Random, because a Raft id must never be used twice, even by a cluster that is restored from an old backup."""
+    """A random Raft id. None may be used twice, even by a cluster that is restored from an old backup."""
     return env.rng.randrange(10**8, 10**9)
 
 
 def store_client(
     layout: Layout, addresses: Iterable[tuple[str, int]], env: Env, deadline_s: float = ASK_TIMEOUT_S
 ) -> StoreClient:
-    """A server that was recovered by itself has the same keys and address, but is refused as another cluster."""
+    """A client of this epoch's store. It refuses a server that was recovered alone, despite equal keys and address."""
     tls = Plan(layout, env).store_identity().client
     cluster = roster.cluster if (roster := Roster.of(layout, env)) else ''
     return StoreClient(list(addresses), env, tls=tls, deadline_s=deadline_s, cluster=cluster)

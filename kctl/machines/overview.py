@@ -39,7 +39,7 @@ def address_of(node: Obj) -> str:
 class Overview:
     roster: Roster
     stores: dict[str, Status] = field(default_factory=dict)
-    """By server: the members that answered."""
+    """The status of each store member that answered, by server."""
     apis: set[str] = field(default_factory=set)
     """The servers whose API answered."""
     silent: dict[str, Contact] = field(default_factory=dict)
@@ -83,7 +83,7 @@ class Overview:
         return any(sum(self._linked(one, other) for other in able) >= majority for one in able)
 
     def _linked(self, one: str, other: str) -> bool:
-        """A member of release 0.2 does not say whom it reaches."""
+        """Whether two servers' members reach each other. One of release 0.2 does not report whom it reaches."""
         pairs = ((self.stores[a], self.stores[b]['member']) for a, b in ((one, other), (other, one)))
         return one == other or all(member in status.get('reaches', [member]) for status, member in pairs)
 
@@ -136,7 +136,7 @@ class Overview:
                 yield f'  {one} and {other}: their store members do not reach each other.'
 
     def _without_majority(self) -> Iterator[str]:
-        """A server that is cut off sees the same as one whose peers are lost."""
+        """The advice when no majority answers. A server that is cut off sees the same as one whose peers are lost."""
         if self.apis:
             yield f'The API still answers at {min(self.apis)}, so the cluster has a majority.'
         elif self.rivals:
@@ -184,7 +184,7 @@ async def settled(layout: MachineLayout, env: Env, timeout_s: float) -> Overview
 
 
 async def gather(layout: MachineLayout, env: Env) -> Overview:
-    """On a server."""
+    """The whole overview, with Nodes and pods. It can only be gathered on a server."""
     found = await servers(layout, env)
     if found.apis:
         async with api_client(layout, env) as client:

@@ -27,17 +27,17 @@ def entry(layout: MachineLayout) -> Server:
 
 
 def credentials(layout: MachineLayout, env: Env) -> Credentials:
-    """Of an agent."""
+    """An agent's credentials."""
     return Credentials(env, layout.data, layout.machine, layout.ip)
 
 
 def api_client(layout: MachineLayout, env: Env) -> Client:
-    """As administrator on a server, and as the node on an agent."""
+    """An API client: an administrator's on a server, and the node's on an agent."""
     return Client(load(layout.kubeconfig, env), env, user_agent=f'kctl/{layout.machine}')
 
 
 def load_machine(data: Path, env: Env) -> MachineLayout:
-    """Raises ClusterError."""
+    """The saved layout of a machine's directory. Raises ClusterError."""
     layout = Layout.load(data, env)
     if layout is None:
         raise ClusterError(f'neither `kctl server` nor `kctl agent` has run in {data}; name its --data-dir.')
@@ -81,7 +81,7 @@ class _MachinePlan(Plan):
 
 
 class AgentPlan(_MachinePlan):
-    """An agent has no authority. It requests its certificates from the cluster."""
+    """The plan of an agent, which has no authority and requests its certificates from the cluster."""
 
     def prepare(self) -> None:
         lay = self._layout

@@ -32,7 +32,7 @@ FAILURES: dict[int | None, str] = {
 class Contact:
     problem: str = ''
     expires: datetime | None = None
-    """Of the certificate; None if no process has answered."""
+    """When the certificate expires; None if no process has answered."""
     clock_offset_s: int | None = None
     """How far the other clock is ahead, if the port speaks HTTP. The header has whole seconds."""
 

@@ -19,7 +19,7 @@ from kctl.machines.roster import Roster
 
 
 def _marker(layout: MachineLayout) -> Path:
-    """Exists from a start with the option until the published roster has its value."""
+    """The marker file that exists from a start with the option until the published roster has its value."""
     return layout.data / 'run' / 'announce-machine-programs'
 
 
@@ -40,7 +40,7 @@ def at_start(layout: MachineLayout, roster: Roster, env: Env, *, given: bool) ->
 
 
 def follow(layout: MachineLayout, roster: Roster, env: Env) -> None:
-    """In a running machine. Pods keep running."""
+    """Apply the roster's value in a running machine. Pods keep running."""
     if is_pending(layout, env) or load_machine(layout.data, env).machine_programs == roster.machine_programs:
         return
     with contextlib.suppress(BlockingIOError), exclusive(layout, env, wait=False):  # else at the next call

@@ -41,7 +41,7 @@ STOP_S = 15.0
 
 
 async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, timeout_s: float) -> None:
-    """Raises ClusterError, ClientError, StoreError."""
+    """Remove a machine from the cluster. Raises ClusterError, ClientError, StoreError."""
     found = await overview.gather(layout, env)
     _check(found, layout.machine, name)
     roster, server, node = found.roster, found.roster.servers.get(name), found.nodes.get(name, {})

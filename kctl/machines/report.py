@@ -29,11 +29,11 @@ CLOCK_WARNING_S = 60
 class Report:
     found: overview.Overview
     contacts: dict[str, Contact]
-    """By machine: with its API server, or else its node agent."""
+    """The result of probing each machine's API server, or else its node agent."""
     env: Env
 
     def machines(self) -> list[dict[str, Any]]:
-        """None: unknown, or the machine has no such part."""
+        """The machines as JSON objects. A value is None if it is unknown, or the machine has no such part."""
         return [self._machine(release) for release in self.found.releases()]
 
     def _machine(self, release: Release) -> dict[str, Any]:
@@ -104,12 +104,12 @@ async def _closed_agents(found: overview.Overview, env: Env) -> list[str]:
 
 
 def agent_of(node: Obj) -> tuple[str, int]:
-    """The port is 0 if the node has none."""
+    """The address of a node's agent. The port is 0 if the node reports none."""
     return overview.address_of(node), get_path(node, 'status.daemonEndpoints.kubeletEndpoint.Port') or 0
 
 
 async def show(layout: MachineLayout, env: Env, *, json: bool = False) -> bool:
-    """Returns whether the cluster serves, and is not split."""
+    """Print the overview. Returns whether the cluster serves and is not split."""
     found = await overview.gather(layout, env)
     ports = {name: address for name, node in found.nodes.items() if (address := agent_of(node))[1]}
     ports |= {name: found.roster.api(server) for name, server in found.roster.servers.items()}

@@ -31,27 +31,27 @@ NAMESPACE, NAME = 'kube-public', 'cluster-info'
 FILE = 'roster.json'
 UID_LABEL = 'kubeling.dev/machine-uid'
 KEYS_ANNOTATION = 'kubeling.dev/keys-generation'
-"""Of a Node: the generation of keys that its machine has installed."""
+"""The Node annotation with the generation of keys that its machine has installed."""
 ANSWER_S = 4.0
 REMOVED_MAX = 200
-"""Removed machines that the roster remembers. The certificates of earlier ones stay revoked."""
+"""Most removed machines that the roster remembers. The certificates of earlier ones stay revoked."""
 
 
 class Server(BaseModel, extra='allow'):
     uid: str
     ip: str
     member: int = 0
-    """Its Raft id; 0 with an external store."""
+    """The Raft id of the server's store member; 0 with an external store."""
     version: str
 
 
 class Roster(BaseModel, extra='allow'):
-    """Unknown fields are kept: a newer release may have written them."""
+    """The cluster's signed list of servers. Unknown fields are kept, since a newer release may have written them."""
 
     epoch: int
-    """Grows when a restore or a recovery starts a new history of the store."""
+    """A number that grows when a restore or a recovery starts a new history of the store."""
     serial: int = 0
-    """Grows with every change; 0: not yet published."""
+    """A number that grows with every change; 0 if the roster is not published yet."""
     name: str
     port_base: int
     authority: str
@@ -59,7 +59,7 @@ class Roster(BaseModel, extra='allow'):
     """The generation of the shared keys."""
     servers: dict[str, Server] = {}
     removed: list[str] = []
-    """Uids."""
+    """The uids of the removed machines."""
     signals: dict[str, tuple[str, str]] = {}
     """Server → component and signal: requests of `kctl cluster kill`."""
     machine_programs: str = 'allow'
@@ -90,7 +90,7 @@ class Roster(BaseModel, extra='allow'):
 
     @staticmethod
     def load(layout: Layout, env: Env) -> Roster:
-        """Raises ClusterError."""
+        """The roster that this machine has saved. Raises ClusterError."""
         try:
             return Roster.model_validate(unseal(env.disk.read(layout.data / FILE)))
         except (FileNotFoundError, ValueError) as e:
@@ -145,7 +145,10 @@ async def change(client: Client, layout: Layout, edit: Callable[[Roster], object
 
 
 async def _token_signatures(client: Client, data: Mapping[str, str]) -> dict[str, str]:
-    """The bootstrap signer would renew them too, but a machine that joined before that would reject the cluster."""
+    """Sign cluster-info with each token at once.
+
+    Waiting for the bootstrap signer would make a joining machine reject it.
+    """
     found = {}
     for token_id in (key.removeprefix(SIGNATURE) for key in data if key.startswith(SIGNATURE)):
         with contextlib.suppress(NotFound):
@@ -163,7 +166,7 @@ class Survey:
         self._clients: dict[tuple[str, str], Client] = {}
 
     async def ask(self, urls: Iterable[str], authority: str) -> dict[str, Roster | None]:
-        """The servers that answered; None if one has no valid roster."""
+        """The roster of each server that answered; None for one that has no valid roster."""
         wanted = {(url, authority) for url in urls}
         for key in self._clients.keys() - wanted:
             await self._clients.pop(key).close()

@@ -52,7 +52,7 @@ def steps(
 
 
 async def rotate(layout: MachineLayout, env: Env, *, authorities: bool, forget_old: bool) -> None:
-    """Raises ClusterError, ClientError."""
+    """Rotate the cluster's keys on all machines. Raises ClusterError, ClientError."""
     async with api_client(layout, env) as client:
         nodes = (await client.list(NODES, label_selector=UID_LABEL)).items
         if absent := [name_of(node) for node in nodes if not condition_is(node, 'Ready')]:
@@ -69,7 +69,10 @@ async def rotate(layout: MachineLayout, env: Env, *, authorities: bool, forget_o
 
 
 async def _distribute(client: Client, layout: MachineLayout, before: SharedKeys, keys: SharedKeys) -> None:
-    """before: the generation from which `keys` were derived. Replacing any other would drop keys."""
+    """Publish new keys to all machines.
+
+    before: the generation they were derived from; replacing another would drop keys.
+    """
 
     def announce(roster: Roster) -> None:
         if roster.keys != before.generation:

@@ -22,11 +22,11 @@ MAGIC = b'kubeling-sealed-1\n'
 SALT_BYTES, NONCE_BYTES, TAG_BYTES = 16, 12, 16
 CHUNK_BYTES = 1024 * 1024
 PASSPHRASE_COST, KEY_COST = 2**17, 2
-"""The n of scrypt. A random key cannot be guessed, so it needs no stretching."""
+"""The cost parameter n of scrypt. A random key cannot be guessed, so it needs no stretching."""
 
 
 class Unreadable(ClusterError):
-    """The text continues a sentence that begins with the stream's name."""
+    """A sealed stream cannot be decrypted. The message continues a sentence that begins with the stream's name."""
 
 
 def new_key() -> str:
@@ -38,7 +38,7 @@ def _cipher(passphrase: str, salt: bytes, cost: int) -> AESGCM:
 
 
 class Sealer:
-    """A stream is `head`, any number of `seal`, and `end`."""
+    """Encrypts a stream, which consists of `head`, any number of `seal`, and `end`."""
 
     def __init__(self, passphrase: str, cost: int = PASSPHRASE_COST) -> None:
         salt = secrets.token_bytes(SALT_BYTES)
@@ -74,11 +74,11 @@ def chunks(stream: BinaryIO, passphrase: str, cost: int = PASSPHRASE_COST) -> It
 
 
 def seal(data: bytes, key: str) -> bytes:
-    """key: from `new_key`."""
+    """Encrypt a small message with a key from `new_key`."""
     sealer = Sealer(key, KEY_COST)
     return sealer.head + sealer.seal(data) + sealer.end()
 
 
 def unseal(sealed: bytes, key: str) -> bytes:
-    """Raises Unreadable."""
+    """Decrypt what `seal` has encrypted. Raises Unreadable."""
     return b''.join(chunks(io.BytesIO(sealed), key, KEY_COST))

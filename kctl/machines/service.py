@@ -18,7 +18,7 @@ from kctl.machines import variables
 
 NAME = 'kubeling.service'
 BOOTED = Path('/run/systemd/system')
-"""Exists if systemd is the init system. Source: sd_booted(3)."""
+"""The path that exists if systemd is the init system. Source: sd_booted(3)."""
 START_S, POLL_S = 60.0, 0.25
 SETTLED_S = 3.0
 """A machine that runs this long has passed the checks of its start."""
@@ -87,7 +87,7 @@ def _variables_file(*, user: bool) -> Path:
 
 
 def _assignments(kept: Mapping[str, str]) -> bytes:
-    """They go into a private file: they may hold passwords, and every user can read a unit."""
+    """The variables as a private environment file. They may hold passwords, and every user can read a unit."""
     escaped = {name: re.sub(r'["\\`$]', r'\\\g<0>', value) for name, value in kept.items()}
     return os.fsencode(''.join(f'{name}="{value}"\n' for name, value in escaped.items()))
 
@@ -105,7 +105,7 @@ def _systemctl(*words: str, user: bool) -> str:
 
 
 def install(layout: MachineLayout, env: Env, *, user: bool) -> str:
-    """Returns what was done and what is left to do. Raises ClusterError, OSError."""
+    """Install the unit, and return what was done and what is left to do. Raises ClusterError, OSError."""
     file, systemctl, kept = _file(user=user), 'systemctl --user' if user else 'systemctl', variables.kept()
     env.disk.mkdir(file.parent, 0o755)
     env.disk.replace(_variables_file(user=user), _assignments(kept), 0o600)
@@ -148,7 +148,7 @@ async def _await_start(layout: MachineLayout, env: Env, *, user: bool) -> str:
 
 
 def _rehearse(layout: MachineLayout, *, user: bool) -> str:
-    """The unit cannot start beside the running machine, so a transient one tries its program. See systemd-run(1)."""
+    """Try the unit's program in a transient unit (systemd-run(1)): the real one cannot start while the machine runs."""
     owner = [] if user else [f'--uid={layout.data.stat().st_uid}']
     program = (sys.executable, '-P', '-m', 'kctl', '--version')
     done = _run('systemd-run', '--wait', '--collect', '--quiet', *owner, *program, user=user)
@@ -159,7 +159,7 @@ def _rehearse(layout: MachineLayout, *, user: bool) -> str:
 
 
 def _not_executable() -> str:
-    """Source of the remedy: semanage-fcontext(8); hhd-dev/hhd pull 168."""
+    """The advice when systemd cannot execute the program. Source: semanage-fcontext(8); hhd-dev/hhd pull 168."""
     folder = os.path.dirname(sys.executable)
     return (
         f'systemd cannot execute {sys.executable} (status 203/EXEC). With SELinux, as on Fedora and RHEL, a system '

@@ -22,12 +22,12 @@ from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.machines.members import new_id
 
 NAME = re.compile(r'[a-z0-9]([-a-z0-9.]{0,50}[a-z0-9])?')
-"""`system:node:NAME` must fit the 64 characters of a certificate's common name."""
+"""The pattern of a machine's name. `system:node:NAME` must fit the 64 characters of a certificate's common name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """None: not given."""
+    """The options of a machine's command line. None means that an option was not given."""
 
     name: str | None = None
     address: str | None = None
@@ -52,7 +52,10 @@ class Options:
     def new_machine(
         self, base: Layout, env: Env, *, server: bool, peer: tuple[str, int] | None = None
     ) -> MachineLayout:
-        """base: supplies the defaults. peer: a server of the cluster. Raises ClusterError."""
+        """The layout of a new machine.
+
+        base: supplies the defaults. peer: a server of the cluster. Raises ClusterError.
+        """
         known = asdict(base)
         name = self.name or known.get('machine') or socket.gethostname().lower().partition('.')[0]
         if not NAME.fullmatch(name):
@@ -90,7 +93,10 @@ class Options:
         return replace(layout, ip=address, **given)
 
     def check_backups(self, layout: Layout, env: Env) -> None:
-        """Saved options never stop a start: their directory may be mounted later. Raises ClusterError."""
+        """Check the given backup options.
+
+        Saved ones never stop a start: their directory may be mounted later. Raises ClusterError.
+        """
         if any(name.startswith('backup_') and value is not None for name, value in asdict(self).items()):
             backups.check(layout, env)
 
@@ -119,7 +125,7 @@ def own_addresses() -> list[str]:
 
 
 def check_addresses(layout: MachineLayout) -> None:
-    """Raises ClusterError."""
+    """Check that the machine's addresses can be used. Raises ClusterError."""
     if layout.ip not in (own := own_addresses()):
         has = ', '.join(own) or 'none'
         raise ClusterError(f'{layout.ip} is not an IPv4 address at which other machines reach this one; it has {has}.')
@@ -143,7 +149,10 @@ def source_address(peer: tuple[str, int]) -> str:
 
 
 def _own_address(peer: tuple[str, int] | None, env: Env) -> str:
-    """Without a peer: that of the interface with the default route. Source of the columns: net/ipv4/fib_trie.c."""
+    """This machine's address toward `peer`, or else on the default route.
+
+    Source of the columns: net/ipv4/fib_trie.c.
+    """
     if peer is not None:
         return source_address(peer)
     routes = [line.split() for line in env.disk.read(Path('/proc/net/route')).decode().splitlines()[1:]]

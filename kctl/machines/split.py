@@ -18,7 +18,7 @@ FILE = 'split'
 GRACE_S = 20.0
 """How long a side that could have a majority gets to show it, once a rival has answered."""
 Answers = Mapping[str, Roster | None]
-"""Of a survey, by URL."""
+"""The roster with which each server answered a survey, by URL."""
 
 
 def serves(known: Roster, answers: Answers) -> bool:
@@ -27,7 +27,7 @@ def serves(known: Roster, answers: Answers) -> bool:
 
 
 def rivals(known: Roster, answers: Answers, before: Collection[str] = ()) -> set[str]:
-    """A rival that is silent stays one until it is removed."""
+    """The names of the rivals. One that is silent stays a rival until it is removed."""
     return {
         name
         for name, server in known.servers.items()
@@ -40,7 +40,7 @@ def choose(
 ) -> Roster:
     """The roster to go on with. Pure.
 
-    named: URLs that the administrator gave. recorded: a split is. waited_s: since a rival first answered.
+    named: URLs that the administrator gave. recorded: a split is on record. waited_s: since a rival first answered.
     """
     rosters = {url: roster for url, roster in answers.items() if roster}
     own = newest(known, *(roster for roster in rosters.values() if roster.epoch == known.epoch))

@@ -24,16 +24,16 @@ LISTENER_VARIABLE = 'KUBELING_RESUME_LISTENER'
 """Tells a new release that it continues a running supervisor. The value is the descriptor of the balancer's socket."""
 WAKE = signal.SIGIO
 HELD_SIGNALS = (*STOP_SIGNALS, WAKE)
-"""Blocked until the new release has handlers for them."""
+"""The signals that stay blocked until the new release has handlers for them."""
 
 
 def request_file(layout: Layout) -> Path:
-    """Holds `command` and `environment` of the release to execute."""
+    """The file with the `command` and `environment` of the release to execute."""
     return layout.data / 'run' / 'upgrade.json'
 
 
 def progress_file(layout: Layout) -> Path:
-    """Exists during an upgrade, and holds its latest step."""
+    """The file that exists during an upgrade, and holds its latest step."""
     return layout.data / 'run' / 'upgrading'
 
 

@@ -20,7 +20,7 @@ from knode.agent.discovery import fingerprints
 
 
 async def create(client: Client, lasts_s: float, description: str, server: MachineLayout | None) -> JoinToken:
-    """Returns once the token works. server: the source of the keys for a server's token; None for an agent's."""
+    """Create a join token and wait until it works. server: the source of the keys for a server's token, else None."""
     bearer, secret = new_token(lasts_s, description)
     end = secret['stringData'].get('expiration')
     authority = fingerprints(client.config.ca_data or b'')[0]
@@ -46,7 +46,7 @@ async def create(client: Client, lasts_s: float, description: str, server: Machi
 
 
 async def create_as(access: ClientConfig, lasts_s: float, description: str, *, server: bool) -> JoinToken:
-    """With a user's kubeconfig. The keys for a server come from the directory of that kubeconfig."""
+    """`create` with a user's kubeconfig. The keys for a server come from the directory of that kubeconfig."""
     env, source = Env.real(), None
     if server:
         layout = Layout.load(access.origin.path.resolve().parent, env) if access.origin else None

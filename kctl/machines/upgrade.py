@@ -61,7 +61,7 @@ def hindrance(found: overview.Overview, machine: Release) -> str:
 
 
 def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
-    """Raises ClusterError."""
+    """Move this machine to the running release. Raises ClusterError."""
     with exclusive(layout, env, say):
         supervisor = clusters.of(layout, env).get(clusters.SUPERVISOR)
         if supervisor is None:

@@ -13,11 +13,14 @@ from kctl.local.components import ENTRIES
 from kingress.config import IngressConfig
 
 NAMES = frozenset({'DOCKER_CONFIG', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'})
-"""Read by components, by Python, and by pip for `venv:` images."""
+"""The variables that components, Python, and pip for `venv:` images read."""
 
 
 def kept() -> dict[str, str]:
-    """Settings and proxies are read in any case of letters. Source: pydantic-settings, `urllib.request.getproxies`."""
+    """The variables to keep.
+
+    Settings and proxies count in any case. Source: pydantic-settings, urllib's `getproxies`.
+    """
     configs: list[type[Config]] = [IngressConfig, *(entry.load()[1] for entry in ENTRIES.values())]
     prefixes = ('PIP_', *(config.model_config['env_prefix'] for config in configs))
     openssl = ssl.get_default_verify_paths()

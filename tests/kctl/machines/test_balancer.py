@@ -33,7 +33,7 @@ class Site:
         self.transport, _ = await self.env.net.connect(lambda: asyncio.StreamReaderProtocol(self.reader), 'here', 6443)
 
     async def ask(self, seconds=0):
-        """Empty if the connection ends."""
+        """Send a request and return the server's name; empty if the connection ends."""
         self.transport.write(b'%d\n' % seconds)
         with contextlib.suppress(ConnectionError):
             return await self.reader.read(1)

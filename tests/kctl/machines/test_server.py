@@ -85,7 +85,7 @@ def test_a_rotation_distributes_each_key_before_it_is_used(layout, env):
     assert old['ca.key'] == trust['ca.key'] != use['ca.key']
 
 
-def test_an_edited_roster_is_ignored(layout, env):
+def test_a_roster_with_an_invalid_signature_is_ignored(layout, env):
     roster = Roster.load(layout, env)
     text = roster.model_dump_json()
     signed = f'{base64.b64encode(Authority(layout.pki, env).sign(text.encode())).decode()}\n{text}'
@@ -136,7 +136,7 @@ def test_only_the_owner_can_read_the_variables_of_the_unit(layout, env, tmp_path
     assert variables.stat().st_mode & 0o777 == 0o600
 
 
-async def test_a_rotation_that_another_has_overtaken_drops_no_key(layout, env, monkeypatch):
+async def test_a_key_rotation_that_is_overtaken_by_another_drops_no_key(layout, env, monkeypatch):
     roster, client, theirs = Roster.load(layout, env), AsyncMock(env=env), []
     client.list.return_value.items = []
 
@@ -167,7 +167,7 @@ async def test_a_rotation_that_another_has_overtaken_drops_no_key(layout, env, m
 
 
 @pytest.mark.e2e
-async def test_a_take_over_copies_only_the_manifests_that_ran(tmp_path, monkeypatch, base):
+async def test_taking_over_a_local_cluster_copies_only_the_static_pod_manifests_that_ran(tmp_path, monkeypatch, base):
     monkeypatch.setattr(settings, 'check_addresses', lambda layout: None)
     env = Env.real()
     old = places.choose(Layout(tmp_path, stores=1, port_base=base), env, movable=False)

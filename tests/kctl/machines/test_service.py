@@ -34,7 +34,10 @@ DISMISSED = {
 
 @pytest.fixture
 def install(tmp_path, monkeypatch):
-    """Takes what `systemctl show` prints, the status of `systemd-run`, and from which look on the machine runs."""
+    """A function that installs the unit.
+
+    It takes what `systemctl show` prints, the status of `systemd-run`, and the check from which on the machine runs.
+    """
     monkeypatch.setenv('XDG_CONFIG_HOME', str(tmp_path))
     monkeypatch.setattr(service, 'BOOTED', tmp_path)
     for name in ('SETTLED_S', 'POLL_S'):

@@ -47,11 +47,11 @@ KM1, KM2, KM3 = OLD.urls()
         (OLD, {KM1: None}, {'waited_s': 999}, OLD),
     ],
 )
-def test_a_side_gives_way_only_if_it_has_not_served_since_the_recovery(known, answers, state, chosen):
+def test_one_side_of_a_split_yields_only_if_it_has_not_served_since_the_recovery(known, answers, state, chosen):
     assert split.choose(known, answers, **state) == chosen
 
 
-def test_a_rival_stays_one_while_it_is_silent():
+def test_a_server_of_the_other_side_of_a_split_stays_a_rival_while_it_is_silent():
     assert split.rivals(OLD, {KM1: RECOVERED, KM2: OLD}) == split.rivals(OLD, {}, {'km1'}) == {'km1'}
     assert split.rivals(OLD, {KM1: OLD}, {'km1'}) == split.rivals(roster(5, 2, 3), {}, {'km1'}) == set()
 
@@ -77,13 +77,13 @@ FULL = {'alarms': ['DISK_FULL']}
         ({'km2': {'reaches': [1]}}, ['The API stops if km1 fails.', 'km2 and km3: ']),
     ],
 )
-def test_only_members_that_can_commit_together_are_counted(changes, said):
+def test_only_members_that_can_commit_together_count_towards_a_majority(changes, said):
     text = overview(**changes).tolerance()
     assert [part for part in said if part not in text] == []
     assert '--recover' not in text
 
 
-def test_a_server_without_a_majority_says_only_what_it_can_know():
+def test_a_server_without_a_majority_reports_what_it_reaches_and_warns_before_recovery():
     found = overview([1])
     text = found.tolerance()
     assert 'reaches 1 of 3' in text
@@ -111,7 +111,7 @@ async def test_a_probe_tells_a_closed_port_from_a_wrong_clock(tmp_path):
     assert 'refuses connections' in (await probe(address, env)).problem
 
 
-def test_the_table_shows_pressure_and_a_wrong_clock():
+def test_the_machines_table_shows_node_pressure_and_a_wrong_clock():
     found = overview()
     found.nodes['km2'] = {
         'metadata': {'creationTimestamp': '2020-01-01T00:00:00Z'}, 'spec': {},
