@@ -15,8 +15,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from kclient.errors import ConfigError
 from kcore import goyaml
 from kcore.env import Env
@@ -58,8 +56,8 @@ class KubeFiles:
     def _add(self, path: Path, text: bytes) -> None:
         try:
             document = goyaml.load(text)
-        except (yaml.YAMLError, UnicodeDecodeError, RecursionError) as e:
-            raise ConfigError(f'{path}: cannot be read as a kubeconfig: {e}') from e
+        except goyaml.ERRORS as e:
+            raise ConfigError(goyaml.complaint(e, path)) from e
         if not isinstance(document, dict | None):
             raise ConfigError(f'{path}: is not a kubeconfig: a mapping is expected')
         self.contents[path] = text

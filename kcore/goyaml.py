@@ -146,6 +146,21 @@ def load(text: bytes | str) -> Any:
     return next(load_all(text), None)
 
 
+ERRORS = (yaml.YAMLError, ValueError, RecursionError)
+"""What reading a text can raise."""
+
+
+def complaint(error: Exception, source: object) -> str:
+    """One of ERRORS in one line: `FILE:LINE:COLUMN: problem`, or without a position if the error has none."""
+    if isinstance(error, yaml.MarkedYAMLError):
+        mark = error.problem_mark or error.context_mark
+        position = f':{mark.line + 1}:{mark.column + 1}' if mark else ''
+        return f'{source}{position}: {error.problem or error.context}'
+    if isinstance(error, yaml.reader.ReaderError):
+        return f'{source}: {error.reason} at byte {error.position}'
+    return f'{source}: {"is nested too deeply" if isinstance(error, RecursionError) else " ".join(str(error).split())}'
+
+
 def _json(text: str) -> Iterator[Any]:
     decode, at = json.JSONDecoder().raw_decode, 0
     while (begin := _SPACE.match(text, at)) and begin.end() < len(text):

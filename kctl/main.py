@@ -20,6 +20,7 @@ from kcore.meta.gvk import BadNameError
 from kctl.errors import CliError, Failures, Refused, Unreachable
 from kctl.verbs.lib.flags import for_click
 from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
+from kctl.verbs.lib.suggestions import Commands, habit
 
 VERBS = {
     'agent': 'kctl.verbs.agent:command',
@@ -74,7 +75,7 @@ KUBECTLS = frozenset(
 """Verbs that kubectl has and `kctl` has not."""
 
 
-class Verbs(click.Group):
+class Verbs(Commands):
     """Imports a verb when it is asked for."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -110,8 +111,9 @@ def cli(ctx: click.Context, /, **flags: Any) -> None:
 
 def main(args: Sequence[str] | None = None) -> int:
     """Run; returns the exit code. Errors are printed in one line on standard error."""
+    words = list(sys.argv[1:] if args is None else args)
     try:
-        outcome = cli.main(args=None if args is None else list(args), prog_name='kctl', standalone_mode=False)
+        outcome = cli.main(args=words, prog_name='kctl', standalone_mode=False)
     except click.exceptions.NoArgsIsHelpError as e:
         print(e.format_message())
         return 0
@@ -121,11 +123,11 @@ def main(args: Sequence[str] | None = None) -> int:
     except click.ClickException as e:
         return _fail(f'error: {e.format_message()}')
     except (CliError, BadNameError) as e:
-        return _fail(f'error: {e}')
+        return _fail(f'error: {e}\n{habit(words)}')
     except Refused as e:
         return _fail(e.text())
     except (Unreachable, Failures) as e:
-        return _fail(str(e))
+        return _fail(f'{e}\n{habit(words)}')
     except (KeyboardInterrupt, click.Abort):
         return 130
     except BrokenPipeError:

@@ -11,8 +11,6 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -105,14 +103,8 @@ def parse(text: bytes, source: str) -> Iterator[Manifest]:
     """Documents of one stream; empty ones are skipped, Lists unpacked. Raises CliError with file, line and column."""
     try:
         documents = list(goyaml.load_all(text.decode('utf-16') if text[:2] in UTF16 else text))
-    except yaml.MarkedYAMLError as e:
-        mark = e.problem_mark or e.context_mark
-        where = f'{source}:{mark.line + 1}:{mark.column + 1}' if mark else source
-        raise CliError(f'{where}: {e.problem or e.context}') from None
-    except (yaml.YAMLError, UnicodeDecodeError, ValueError) as e:
-        raise CliError(f'{source}: {" ".join(str(e).split())}') from None
-    except RecursionError:
-        raise CliError(f'{source}: is nested too deeply') from None
+    except goyaml.ERRORS as e:
+        raise CliError(goyaml.complaint(e, source)) from None
     for document in documents:
         if document is not None:
             yield from _objects(document, source)

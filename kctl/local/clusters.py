@@ -6,9 +6,10 @@ The kernel reports the current path of an open file, so a cluster is found even 
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -94,3 +95,32 @@ def of(layout: Layout, env: Env) -> dict[str, psutil.Process]:
         if one.data == layout.data or (one.claim.cluster == mine and one.deleted):
             found.setdefault(one.name, one.process)
     return found
+
+
+def data_of(kubeconfigs: Sequence[Path], context: str | None, env: Env) -> Path | None:
+    """The data directory of a context's cluster; None if it is not on this machine, or the context cannot be read.
+
+    It holds the kubeconfig, or the authority's file that a merged entry names. A copy leads to a running cluster.
+    """
+    from kclient.errors import ConfigError  # noqa: PLC0415 — most commands find their directory without YAML
+    from kclient.kubefile import KubeFiles  # noqa: PLC0415
+
+    try:
+        files = KubeFiles(kubeconfigs, env)
+        cluster = files.entry(
+            'clusters', files.entry('contexts', context or files.current_context).body.get('cluster', '')
+        )
+        authority = files.data(cluster, 'certificate-authority')
+    except ConfigError:
+        return None
+    authority_file = cluster.file.parent / str(cluster.body.get('certificate-authority'))
+    serving = (one.data for one in everywhere(env) if cluster.body.get('server') in one.layout(env).api_urls())
+    for data in itertools.chain((cluster.file.resolve().parent, authority_file.resolve().parent.parent), serving):
+        with contextlib.suppress(OSError):
+            if (
+                authority
+                and authority in env.disk.read(data / 'pki' / 'ca.crt')
+                and env.disk.exists(data / 'cluster.json')
+            ):
+                return data
+    return None

@@ -17,7 +17,6 @@ from typing import Any
 
 import click
 import orjson
-import yaml
 
 from kcore import goyaml
 from kcore.config import Config
@@ -81,8 +80,8 @@ def _read(file: Path, env: Env) -> dict[str, Any]:
         return {}
     try:
         content, *more = [d for d in goyaml.load_all(env.disk.read(file)) if d is not None] or [{}]
-    except (yaml.YAMLError, UnicodeDecodeError, RecursionError) as e:
-        raise ClusterError(f'{file} is not YAML: {" ".join(str(e).split())}.') from None
+    except goyaml.ERRORS as e:
+        raise ClusterError(f'{goyaml.complaint(e, file)}.') from None
     if more or not isinstance(content, dict):
         raise ClusterError(f'{file} must hold one map of options.')
     return content

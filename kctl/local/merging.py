@@ -12,8 +12,6 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import yaml
-
 from kclient.kubefile import SECTIONS
 from kcore import goyaml
 from kcore.env import Env
@@ -90,8 +88,10 @@ def _read(path: Path, env: Env) -> Obj:
     """A missing file is an empty kubeconfig. Raises ClusterError."""
     try:
         document = goyaml.load(env.disk.read(path) if env.disk.exists(path) else b'')
-    except (OSError, ValueError, yaml.YAMLError) as e:
-        raise ClusterError(f'{path} cannot be read as a kubeconfig: {" ".join(str(e).split())}') from e
+    except OSError as e:
+        raise ClusterError(f'{path} cannot be read as a kubeconfig: {e.strerror}.') from e
+    except goyaml.ERRORS as e:
+        raise ClusterError(f'{goyaml.complaint(e, path)}.') from e
     if not isinstance(document, dict | None):
         raise ClusterError(f'{path} is not a kubeconfig.')
     return document or {'apiVersion': 'v1', 'kind': 'Config'}

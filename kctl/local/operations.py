@@ -53,8 +53,8 @@ class LocalOperations:
             print(line)
 
     def upgrade(self, *, check: bool, force: bool) -> None:
-        down, up = (hints.cluster(self.layout, verb) for verb in ('down', 'up'))
-        raise ClusterError(f'a cluster on one machine changes its release by a restart: `{down}`, then `{up}`.')
+        restart = hints.cluster(self.layout, 'restart')
+        raise ClusterError(f'a cluster on one machine changes its release by a restart: `{restart}`.')
 
     def personal_kubeconfig(self, user: str) -> bytes:
         return Plan(self.layout, self.env).personal_kubeconfig(user)

@@ -13,6 +13,7 @@ import orjson
 from kclient.api import Client
 from kclient.errors import from_status
 from kclient.model import PatchKind
+from kcore.meta.discovery import AGGREGATED
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of
 from kctl.api import discovery, manifests
@@ -154,6 +155,6 @@ class Objects:
         sources = 'apiextensions.k8s.io/customresourcedefinitions', 'apiregistration.k8s.io/apiservices'
         version = cache, *(cache.resource(f'/registry/{source}/').changes for source in sources)
         if self._known is None or self._known[0] != version:
-            bodies = [await self._read(root, headers={'Accept': discovery.AGGREGATED}) for root in ('/api', '/apis')]
+            bodies = [await self._read(root, headers={'Accept': AGGREGATED}) for root in ('/api', '/apis')]
             self._known = version, discovery.Catalog(k for b in bodies for k in discovery.aggregated(orjson.loads(b)))
         return self._known[1]

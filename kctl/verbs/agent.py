@@ -23,6 +23,7 @@ from kctl.local.images import image_options, node_flags, parse_sources
 from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout
 from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand, secret_from
+from kctl.verbs.lib.suggestions import Commands
 
 if TYPE_CHECKING:
     from knode.agent.discovery import Discovery
@@ -46,7 +47,7 @@ TOKEN_FILE = click.option(
 )
 
 
-@click.group('agent', invoke_without_command=True, subcommand_metavar='[install]')
+@click.group('agent', cls=Commands, invoke_without_command=True, subcommand_metavar='[install]')
 @click.option('--server', 'servers', default='', help='URL of an API server; several with commas.')
 @TOKEN
 @TOKEN_FILE

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Callable
+from functools import wraps
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +17,17 @@ from kctl.local.backups import options as backups
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError, Layout
 from kctl.verbs import cluster_end, cluster_run, volume
-from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, Verbs, configurable, loaded, one_line_errors, programs_option
+from kctl.verbs.lib import flags
+from kctl.verbs.lib.clusters import (
+    DATA_DIR,
+    NEW_DATA_DIR,
+    NOT_EMPTY,
+    Verbs,
+    configurable,
+    loaded,
+    one_line_errors,
+    programs_option,
+)
 from kctl.verbs.lib.machines import operations_in
 
 
@@ -28,31 +40,75 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
     command.add_command(_verb)
 
 
-@command.command()
-@DATA_DIR
-@click.option('--name', help='Name in kubeconfigs: the context is kubeling-NAME. Default: the directory.')
-@click.option('--stores', type=int, help='Store members (odd; 3 unless the data directory says otherwise).')
-@click.option('--storage', metavar='URL', help='Keep the objects in an existing etcd: etcd://a,b,c.')
-@click.option('--nodes', type=int, help='Node agents (2).')
-@click.option('--simulated-nodes', type=int, help='Nodes whose pods have no processes; thousands fit (0).')
-@click.option('--api-processes', type=int, help='API servers that share the port, to use several cores (1).')
-@click.option(
-    '--without', metavar='PARTS', help="Leave out controllers, scheduler or both, to run others; '' runs all."
+START_OPTIONS: Callable[[Any], Any] = flags.together(
+    click.option('--name', help='Name in kubeconfigs: the context is kubeling-NAME. Default: the directory.'),
+    click.option('--stores', type=int, help='Store members (odd; 3 unless the data directory says otherwise).'),
+    click.option('--storage', metavar='URL', help='Keep the objects in an existing etcd: etcd://a,b,c.'),
+    click.option('--nodes', type=int, help='Node agents (2).'),
+    click.option('--simulated-nodes', type=int, help='Nodes whose pods have no processes; thousands fit (0).'),
+    click.option('--api-processes', type=int, help='API servers that share the port, to use several cores (1).'),
+    click.option(
+        '--without', metavar='PARTS', help="Leave out controllers, scheduler or both, to run others; '' runs all."
+    ),
+    click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).'),
+    image_options,
+    programs_option('allow'),
+    backups.backup_options,
+    click.option('--example', help='Run an example, such as hello, and wait until it is Available.'),
+    click.option('--with-parent', is_flag=True, help='The cluster ends with the process that runs this command.'),
+    click.option(
+        '--merge-kubeconfig', is_flag=True, help='Add the context to ~/.kube/config and make it the current one.'
+    ),
 )
-@click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).')
-@image_options
-@programs_option('allow')
-@backups.backup_options
-@click.option('--example', help='Run an example, such as hello, and wait until it is Available.')
-@click.option('--with-parent', is_flag=True, help='The cluster ends with the process that runs this command.')
-@click.option('--merge-kubeconfig', is_flag=True, help='Add the context to ~/.kube/config and make it the current one.')
+
+
+@command.command()
+@NEW_DATA_DIR
+@START_OPTIONS
 @one_line_errors
 @configurable
-def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconfig: bool, **wishes: Any) -> None:
+def up(data_dir: Path, **options: Any) -> None:
     """Start the cluster and wait until it serves; does nothing when it already runs."""
+    _start(data_dir, restart=False, **options)
+
+
+def _restartable(start: Callable[..., None]) -> Callable[..., None]:
+    """Refuse a cluster that another terminal or systemd runs, before its configuration file is read as that of `up`."""
+
+    @wraps(start)
+    def checked(*, data_dir: Path, **options: Any) -> None:
+        from kctl.local import clusters, hints  # noqa: PLC0415
+
+        layout = loaded(data_dir, env := Env.real())
+        if layout.has_peers:
+            raise ClusterError(
+                f'this machine runs in the foreground: run `{hints.cluster(layout, "down")}` and then '
+                f'`kctl {layout.command}`, or `systemctl restart kubeling` if it is installed.'
+            )
+        if clusters.of(layout, env).keys() - {clusters.SUPERVISOR}:
+            raise ClusterError('this cluster runs in the terminals of `kctl cluster server`; restart it there.')
+        start(data_dir=data_dir, **options)
+
+    return checked
+
+
+@command.command()
+@DATA_DIR
+@START_OPTIONS
+@one_line_errors
+@_restartable
+@configurable
+def restart(data_dir: Path, **options: Any) -> None:
+    """Stop the cluster and its pods, and start it again. It takes the options of `up`."""
+    _start(data_dir, restart=True, **options)
+
+
+def _start(
+    data_dir: Path, *, restart: bool, example: str | None, with_parent: bool, merge_kubeconfig: bool, **wishes: Any
+) -> None:
     with imports.quickly():
         from kcore import linux  # noqa: PLC0415
-        from kctl.local import cluster, clusters, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
+        from kctl.local import cluster, clusters, down, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
         from kctl.local import up as starting  # noqa: PLC0415
         from kctl.local.example import run_example  # noqa: PLC0415
         from kctl.local.progress import Progress  # noqa: PLC0415
@@ -60,6 +116,8 @@ def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconf
     env = Env.real()
     progress = Progress(env)
     layout = cluster.shape(data_dir.resolve(), env, **wishes)
+    if restart:  # only now, so that a wrong option leaves the cluster running
+        down.down(layout, env, progress.say)
     owner = linux.open_process(os.getppid()) if with_parent else None
     with lock.exclusive(layout, env, progress.say) as held:
         layout = cluster.shape(layout.data, env, **wishes)  # the holder of the lock may have changed it
@@ -73,8 +131,8 @@ def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconf
             with started as (layout, reports):
                 asyncio.run(starting.up(layout, reports, env, progress))
         elif with_parent or layout != Layout.load(layout.data, env):
-            first = hints.cluster(layout, 'down')
-            raise ClusterError(f'the cluster in {layout.data} already runs with other settings; run `{first}` first.')
+            how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
+            raise ClusterError(f'the cluster in {layout.data} already runs with other settings; {how}.')
     if example:
         try:
             asyncio.run(run_example(example, layout, env, progress))
@@ -94,7 +152,7 @@ def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconf
 
 @command.command()
 @click.argument('machine', type=click.IntRange(1, 3))
-@DATA_DIR
+@NEW_DATA_DIR
 @click.option('--port-base', type=int, help='First port (6440).')
 @image_options
 @one_line_errors

@@ -20,9 +20,10 @@ from kctl.durations import seconds
 from kctl.errors import CliError, Refused
 from kctl.printers import aligned
 from kctl.verbs.lib.session import Flags, Session, Verb, say, with_session
+from kctl.verbs.lib.suggestions import Commands
 
 
-@click.group('federation')
+@click.group('federation', cls=Commands)
 def command() -> None:
     """Run workloads and Services across several clusters."""
 

@@ -18,11 +18,13 @@ from kctl.api.http import Http
 from kctl.errors import CliError, Refused, Unreachable
 from kctl.printers import aligned, to_json
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from kctl.verbs.lib.suggestions import Commands
 from knode.images.archive import ArchivedImage, open_archive
 from knode.images.reference import parse
 from knode.images.registry.manifests import wrong_platform
 from knode.node.errors import ImageError, os_text
 
+ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
 MB = 1_000_000
 TERMINAL_PERIOD_S, LOG_PERIOD_S = 0.1, 2.0
 NODES = click.option('--node', 'nodes', multiple=True, help='Only this node; may be repeated. Default: all nodes.')
@@ -39,7 +41,7 @@ class Node:
         return f'/api/v1/nodes/{self.name}/proxy/images'
 
 
-@click.group('image')
+@click.group('image', cls=Commands)
 def command() -> None:
     """Load, list, pull and remove the images on the nodes of a Kubeling cluster."""
 
@@ -53,6 +55,10 @@ def load(session: Session, archive: str, name: str | None, nodes: Sequence[str])
     """Load the output of `docker save` or an OCI layout: a file, a directory, or standard input."""
     if archive == '-' and sys.stdin.isatty():
         raise CliError('name an archive, or pipe one in: docker save app:1 | kctl image load')
+    if archive != '-' and not Path(archive).exists() and not archive.endswith(ARCHIVES) and _is_image_name(archive):
+        raise CliError(
+            f'there is no file {archive}; for an image of Docker, run `docker save {archive} | kctl image load`'
+        )
     targets = _nodes(session, nodes)
     try:
         with open_archive(sys.stdin.buffer if archive == '-' else Path(archive)) as images:
@@ -235,3 +241,11 @@ class _Progress:
                 print('\x1b[K', end='', file=sys.stderr, flush=True)
         if 'id' not in message:
             raise ImageError(message.get('error', 'the node closed the connection'))
+
+
+def _is_image_name(text: str) -> bool:
+    try:
+        parse(text)
+    except ImageError:
+        return False
+    return True

@@ -12,9 +12,10 @@ from kcore.env import Env
 from kctl.durations import seconds
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
 from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
+from kctl.verbs.lib.suggestions import Commands
 
 
-@click.group('machines', invoke_without_command=True, subcommand_metavar='[remove NAME]')
+@click.group('machines', cls=Commands, invoke_without_command=True, subcommand_metavar='[remove NAME]')
 @DATA_DIR
 @click.option('-o', '--output', type=click.Choice(['json']), help='Also gives certificate expiry and clock offsets.')
 @click.pass_context

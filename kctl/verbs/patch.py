@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import click
-import yaml
 
 from kcore import goyaml
 from kctl.api import manifests
@@ -36,7 +35,7 @@ def command(session: Session, text: str | None, patch_file: str | None, kind: st
         raise CliError('must specify --patch or --patch-file containing the contents of the patch')
     if kind not in ('json', 'merge', 'strategic'):
         raise CliError(f'--type must be one of [json merge strategic], not "{kind}"')
-    patch, below = _parse(text or read(Path(patch_file or ''))), options['subresource']
+    patch, below = _parse(text or read(Path(patch_file or '')), patch_file or '--patch'), options['subresource']
     writer = writing.Writer(session, options, 'kctl-patch')
     for target, _ in objects(session, options, read=False):
         with session.going_on():
@@ -46,11 +45,11 @@ def command(session: Session, text: str | None, patch_file: str | None, kind: st
             writer.report(after, 'patched (no change)' if same else 'patched')
 
 
-def _parse(text: str | bytes) -> Any:
+def _parse(text: str | bytes, source: str) -> Any:
     try:
         patch = goyaml.load(text)
-    except (yaml.YAMLError, UnicodeDecodeError) as e:
-        raise CliError(f'unable to parse the patch: {" ".join(str(e).split())}') from None
+    except goyaml.ERRORS as e:
+        raise CliError(f'unable to parse the patch: {goyaml.complaint(e, source)}') from None
     if not isinstance(patch, dict | list):
         raise CliError('unable to parse the patch: an object or a list is expected')
     return manifests.jsonable(patch, 'the patch')

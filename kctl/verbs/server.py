@@ -15,9 +15,10 @@ from kctl.local.layout import PORT_BASE_MAX
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
 from kctl.verbs.lib.clusters import NOT_EMPTY, configurable, data_dir_option, one_line_errors, programs_option
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand
+from kctl.verbs.lib.suggestions import Commands
 
 
-@click.group('server', invoke_without_command=True, subcommand_metavar='[install]')
+@click.group('server', cls=Commands, invoke_without_command=True, subcommand_metavar='[install]')
 @data_dir_option(Path('.kubeling'))
 @click.option(
     '--join', type=NOT_EMPTY, metavar='URL', help='Join the cluster of this server. Default: start a new cluster.'

@@ -11,11 +11,12 @@ from kcore import imports
 from kcore.env import Env
 from kctl.local.layout import ClusterError
 from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors
+from kctl.verbs.lib.suggestions import Commands
 
 BUILTIN = 'builtin'
 
 
-@click.group('store')
+@click.group('store', cls=Commands)
 def command() -> None:
     """Show the cluster's store, or move its objects to etcd and back."""
 

@@ -27,6 +27,7 @@ from kctl.errors import CliError
 from kctl.printers import aligned
 from kctl.verbs.lib.clusters import one_line_errors
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from kctl.verbs.lib.suggestions import Commands
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
 
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
 SIGNED_WITHIN_S = 30.0
 
 
-@click.group('token')
+@click.group('token', cls=Commands)
 def command() -> None:
     """Join tokens for new nodes."""
 

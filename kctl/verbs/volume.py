@@ -17,12 +17,13 @@ from kctl.printers import aligned
 from kctl.verbs.lib.clusters import NOT_EMPTY, one_line_errors
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 from kctl.verbs.lib.session import Flags, Session, Verb, say, warn, with_session
+from kctl.verbs.lib.suggestions import Commands
 
 MARK = 'storageclass.kubernetes.io/is-default-class'
 HEADER = ['NAME', 'FOR', 'STATUS', 'SIZE', 'USED', 'ENFORCED', 'NODE', 'PATH']
 
 
-@click.group('volume')
+@click.group('volume', cls=Commands)
 def command() -> None:
     """The data of claims and snapshots: `volume ls`, `save`, `restore` and `rm`."""
 

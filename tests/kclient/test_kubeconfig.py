@@ -103,7 +103,7 @@ def test_impersonation_is_read_and_a_token_file_takes_precedence_over_a_token(wr
         (config(users=[{'name': 'me', 'user': {'exec': {}}}]), r'exec\.apiVersion'),
         (config(clusters=[{'name': 'one', 'cluster': {'server': 'ftp://x'}}]), 'not an http'),
         ('- a list', 'not a kubeconfig'),
-        ('a: [', 'cannot be read'),
+        ('a: [', ':2:1: did not find'),
     ],
 )  # fmt: skip
 def test_a_mistake_names_the_file_and_the_field(written, env, doc, text):

@@ -15,6 +15,8 @@ from kcore.env import Env
 from kcore.tasks import causes
 from kctl.local.images import Command
 from kctl.local.layout import CONFIG_FILE, ClusterError, Layout
+from kctl.verbs.lib.session import Flags
+from kctl.verbs.lib.suggestions import Commands
 
 AGENT_DATA = Path('.kubeling-agent')
 
@@ -64,13 +66,9 @@ def configurable(command: Callable[..., None]) -> Callable[..., None]:
     return configured
 
 
-def data_dir_option(default: Path | Callable[[], Path]) -> Callable[[Command], Command]:
-    return click.option(
-        '--data-dir',
-        type=DIRECTORY,
-        default=default,
-        help='Where the cluster keeps its data, certificates and logs.  [default: .kubeling]',
-    )
+def data_dir_option(default: Path | Callable[[], Path], also: str = '', **more: Any) -> Callable[[Command], Command]:
+    text = f"The cluster's data, certificates and logs. Default: .kubeling{also}."
+    return click.option('--data-dir', type=DIRECTORY, default=default, help=text, **more)
 
 
 def _usual_data() -> Path:
@@ -78,12 +76,43 @@ def _usual_data() -> Path:
     return AGENT_DATA if (AGENT_DATA / 'cluster.json').exists() and not (usual / 'cluster.json').exists() else usual
 
 
-DATA_DIR = data_dir_option(_usual_data)
+def data_of_kubeconfig(ctx: click.Context, usual: Path) -> Path | None:
+    """The data directory of the kubeconfig's cluster, if the command is meant for it and not for the usual one."""
+    flags = ctx.find_object(Flags) or Flags()
+    if ctx.get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE:
+        return None
+    with imports.quickly():
+        from kctl.local import clusters  # noqa: PLC0415
+
+    env = Env.real()
+    is_in_use = (usual / 'cluster.json').exists() or any(
+        one.data == usual.resolve() for one in clusters.everywhere(env)
+    )
+    if is_in_use and not (flags.kubeconfig or flags.context):
+        return None
+    found = clusters.data_of(flags.files(), flags.context, env)
+    return None if found == usual.resolve() else found
+
+
+def meant_data(ctx: click.Context, _: object, usual: Path) -> Path:
+    """The callback of --data-dir for commands that act on an existing cluster."""
+    if not ctx.resilient_parsing and (found := data_of_kubeconfig(ctx, usual)):
+        print(f"Using the kubeconfig's cluster in {found}.", file=sys.stderr)
+        return found
+    return usual
+
+
+_OR_KUBECONFIG = ", or else that of the kubeconfig's cluster"
+DATA_DIR = data_dir_option(_usual_data, _OR_KUBECONFIG, callback=meant_data)
+PLAIN_DATA_DIR = data_dir_option(_usual_data, _OR_KUBECONFIG)
+"""For commands that consult the kubeconfig themselves."""
+NEW_DATA_DIR = data_dir_option(_usual_data)
+"""For commands that may create a cluster."""
 ALSO = {'create': 'up', 'start': 'up', 'stop': 'down', 'ls': 'list', 'remove': 'delete', 'rm': 'delete'}
 """The names that kind, k3d and minikube have for our verbs."""
 
 
-class Verbs(click.Group):
+class Verbs(Commands):
     """A command group that also accepts the verbs of other tools."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:

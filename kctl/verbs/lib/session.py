@@ -17,6 +17,7 @@ from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
 from kctl.errors import CliError, Failures, Refused
 from kctl.verbs.lib import flags
+from kctl.verbs.lib.suggestions import Commands
 
 if TYPE_CHECKING:
     from kclient.kubeconfig import ClientConfig
@@ -32,7 +33,7 @@ class Verb(click.Command):
         return super().parse_args(ctx, args if ctx.resilient_parsing else flags.for_click(ctx, args))
 
 
-class Family(click.Group):
+class Family(Commands):
     """A verb with subcommands, which may stand after a flag (`rollout -n x status`) or be plural (`top pods`)."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -75,6 +76,14 @@ class Flags:
             self.as_group or outer.as_group,
         )
 
+    def files(self) -> list[Path]:
+        """The kubeconfig to use: --kubeconfig, $KUBECONFIG, ./.kubeling/kubeconfig or ~/.kube/config; empty if none."""
+        if self.kubeconfig:
+            return [Path(self.kubeconfig)]
+        if named := [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]:
+            return named
+        return [path for path in usual_files() if path.exists()][:1]
+
 
 def usual_files() -> tuple[Path, Path]:
     return Path('.kubeling/kubeconfig'), Path.home() / '.kube' / 'config'
@@ -107,7 +116,7 @@ class Session:
 
         env = Env.real()
         try:
-            if files := self._kubeconfig():
+            if files := self.flags.files():
                 return load(files, env, self.flags.context)
             from kclient.incluster import in_cluster  # noqa: PLC0415 — only in pods
 
@@ -125,14 +134,6 @@ class Session:
     def close(self) -> None:
         if 'http' in self.__dict__:
             self.http.close()
-
-    def _kubeconfig(self) -> list[Path]:
-        """The kubeconfig to use: --kubeconfig, $KUBECONFIG, ./.kubeling/kubeconfig or ~/.kube/config; empty if none."""
-        if self.flags.kubeconfig:
-            return [Path(self.flags.kubeconfig)]
-        if named := [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]:
-            return named
-        return [path for path in usual_files() if path.exists()][:1]
 
     @cached_property
     def http(self) -> Http:

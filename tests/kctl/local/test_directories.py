@@ -13,7 +13,7 @@ from cryptography import x509
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.local import cluster, launch
+from kctl.local import cluster, down, launch
 from kctl.local.layout import Layout
 from kctl.machines import launch as machine_launch
 from kctl.machines import settings
@@ -160,7 +160,7 @@ def test_a_new_cluster_does_not_overwrite_a_kubeconfig(kctl, data, start):
 
 def test_upgrade_of_a_local_cluster_explains_what_to_do_instead(kctl):
     assert kctl('cluster up').flags
-    assert 'cluster down`, then `' in kctl('upgrade').err
+    assert 'cluster restart`' in kctl('upgrade').err
 
 
 def test_a_server_with_another_address_explains_how_to_change_it(kctl, monkeypatch):
@@ -235,7 +235,7 @@ def test_the_configuration_file_is_read_at_every_start_and_yields_to_flags(kctl,
         ('machine-programs: never', 'machine-programs: '),
         ('labels: {a: b}', 'labels needs one value'),
         ('- a', 'one map'),
-        ('a: [', 'is not YAML'),
+        ('a: [', 'kubeling.yaml:2:1: '),
     ],
 )
 def test_a_mistake_in_the_configuration_file_is_named(kctl, data, text, said):
@@ -243,3 +243,46 @@ def test_a_mistake_in_the_configuration_file_is_named(kctl, data, text, said):
     (data / 'kubeling.yaml').write_text(text)
     done = kctl('server')
     assert (bool(done.code), 'kubeling.yaml' in done.err, said in done.err) == (True, True, True), done.err
+
+
+def test_restart_stops_the_cluster_and_starts_it_with_its_file_and_new_options(kctl, data, monkeypatch):
+    stops = []
+    monkeypatch.setattr(down, 'down', lambda layout, *_: stops.append(layout.data))
+    assert 'there is no cluster' in kctl('cluster restart').err
+    assert kctl('cluster up --stores 1').flags
+    assert ('--stores 1' in kctl('cluster restart --stores 3').err, stops) == (True, [])
+    (data / 'kubeling.yaml').write_text('machine-programs: refuse')
+    assert '--machine-programs refuse' in kctl('cluster restart --nodes 3').flags['node-3']
+    assert stops == [data]
+
+
+def test_restart_names_the_way_for_a_server(kctl, data):
+    assert kctl('server').flags
+    (data / 'kubeling.yaml').write_text('node-taint: []')
+    assert 'and then `kctl server`' in kctl('cluster restart').err
+
+
+@pytest.mark.parametrize('kubeconfig', ['its own', 'merged'])
+def test_commands_in_another_directory_find_the_cluster_of_the_kubeconfig(kctl, data, monkeypatch, kubeconfig):
+    monkeypatch.setenv('KUBECONFIG', str(data / 'kubeconfig' if kubeconfig == 'its own' else data.parent / 'mine'))
+    assert kctl('cluster up').flags
+    assert kctl('cluster kubeconfig --merge').code == 0
+    printed = kctl('cluster kubeconfig')
+    (data.parent / 'other').mkdir()
+    monkeypatch.chdir('other')
+    assert (kctl('cluster kubeconfig').out, printed.err) == (printed.out, '')
+    assert f'No cluster runs in {data}' in kctl('cluster down').err
+    assert str(data) in kctl('cluster restart').flags['store-1']
+    assert f'add --data-dir {data}' in kctl('cluster delete --yes').err
+    assert 'there is no cluster' in kctl('cluster kubeconfig --data-dir .kubeling').err
+    assert str(data.parent / 'other') in kctl('cluster up').flags['store-1']
+    assert kctl('cluster kubeconfig').out != printed.out
+    assert kctl(f'--kubeconfig {os.environ["KUBECONFIG"]} cluster kubeconfig').out == printed.out
+
+
+@pytest.mark.parametrize('line', ['get pods', 'cluster kubeconfig --merge', 'cluster up --config bad', 'apply -f bad'])
+def test_a_yaml_error_has_its_file_line_and_column(kctl, tmp_path, monkeypatch, line):
+    assert kctl('cluster up').flags
+    (tmp_path / 'bad').write_text('clusters:\n\t- name: a\n')
+    monkeypatch.setenv('KUBECONFIG', 'bad')
+    assert re.fullmatch(r'\w+: \S*bad:2:1: found character that cannot start any token\.?\n', kctl(line).err)

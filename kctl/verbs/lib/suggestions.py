@@ -1,0 +1,95 @@
+"""Names the right command when a word is mistyped, stands at the wrong level, or is a habit from another tool."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator, Sequence
+
+import click
+
+SYNONYMS = (
+    {'ls', 'list', 'get'}, {'rm', 'remove', 'delete', 'destroy'}, {'up', 'start'}, {'down', 'stop'},
+    {'load', 'import'}, {'status', 'info'}, {'node', 'no'}, {'pod', 'po'},
+)  # fmt: skip
+HARMLESS = frozenset(
+    (
+        'annotate', 'api-resources', 'api-versions', 'apply', 'backup', 'cluster', 'cluster-info', 'completion',
+        'create', 'dashboard', 'describe', 'diff', 'exec', 'expose', 'federation', 'get', 'help', 'history', 'image',
+        'kubeconfig', 'label', 'list', 'load', 'logs', 'ls', 'machines', 'node', 'pod', 'port-forward', 'pull',
+        'rollout', 'run', 'save', 'status', 'store', 'token', 'top', 'up', 'version', 'volume', 'wait', 'why',
+    )
+)  # fmt: skip
+"""Commands that stop, replace and delete nothing. Only these are offered for a word that merely resembles them."""
+LOAD_IMAGE = '`docker save IMAGE | kctl image load` puts an image on the nodes.'
+_LIST = '`kctl cluster list` shows the clusters that run.'
+_KUBECONFIG = '`kctl cluster kubeconfig` prints the kubeconfig, and `--merge` adds it to your own.'
+_LOGS = "The components' logs are files; `kctl cluster status` names their directory."
+_NODES = '`kctl get nodes` lists the nodes, and `kctl cluster restart --nodes N` changes their number.'
+_IMAGES = '`kctl image ls` lists the images on the nodes, and `kctl image load` adds one.'
+HABITS = {
+    'addons': 'DNS, ingress, load balancers, storage and metrics are built in; see docs/addons.md.',
+    'cluster info': '`kctl cluster status` shows the components, and `kctl cluster-info` the API server.',
+    'cluster logs': _LOGS,
+    'crictl': _IMAGES,
+    'ctr': _IMAGES,
+    'delete cluster': '`kctl cluster delete` deletes a Kubeling cluster.',
+    'docker-env': LOAD_IMAGE,
+    'etcd-snapshot': '`kctl backup FILE` saves the cluster.',
+    'export kubeconfig': _KUBECONFIG,
+    'export logs': _LOGS,
+    'get clusters': _LIST,
+    'get kubeconfig': _KUBECONFIG,
+    'image build': LOAD_IMAGE,
+    'ip': '`kctl get nodes -o wide` shows the addresses of the nodes.',
+    'kubectl': 'kctl has the verbs of kubectl itself, as in `kctl get pods`.',
+    'load': LOAD_IMAGE,
+    'node': _NODES,
+    'profile': _LIST,
+    'service': '`kctl get services` shows the addresses, and `kctl port-forward service/NAME PORT` gives a local port.',
+    'ssh': 'The nodes are processes of this machine; `kctl exec -it POD -- sh` enters a container.',
+    'tunnel': 'A LoadBalancer Service needs no tunnel; `kctl get services` shows its address.',
+    'update-context': _KUBECONFIG,
+}
+"""Advice for the first words of commands of kind, k3d, k3s and minikube."""
+
+
+class Commands(click.Group):
+    """A group that answers an unknown word with advice. Click's own would offer `rotate` for `restart`."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        word = args[0]
+        if ctx.resilient_parsing or word.startswith('-') or self.get_command(ctx, word):
+            return super().resolve_command(ctx, args)
+        path = ctx.command_path.split()[1:]
+        advice = habit([*path, *args])
+        if not advice and (meant := self._meant(ctx, path, word)):
+            advice = f'Did you mean {" or ".join(f"`kctl {command}`" for command in meant)}?'
+        raise click.UsageError(f'No such command {word!r}. {advice}'.rstrip(), ctx)
+
+    def _meant(self, ctx: click.Context, path: list[str], word: str) -> list[str]:
+        """A synonym in this group, else the word at another level, else harmless commands that resemble it."""
+        alike = next((words for words in SYNONYMS if word in words), {word})
+        names, root = self.list_commands(ctx), ctx.find_root()
+        if here := [name for name in names if name in alike]:
+            return [' '.join([*path, name]) for name in here]
+        if not path:
+            below = [(group, name) for group, name in _subcommands(self, ctx) if name in alike]
+            if found := [f'{group} {name}' for group, name in below if name == word or group == 'cluster']:
+                return found
+        elif word in HARMLESS and isinstance(root.command, click.Group) and root.command.get_command(root, word):
+            return [word]
+        close = difflib.get_close_matches(word, sorted(HARMLESS.intersection(names)), 2, 0.7)
+        return [' '.join([*path, name]) for name in close]
+
+
+def _subcommands(root: click.Group, ctx: click.Context) -> Iterator[tuple[str, str]]:
+    for name in root.list_commands(ctx):
+        if isinstance(group := root.get_command(ctx, name), click.Group):
+            yield from ((name, below) for below in group.list_commands(ctx))
+
+
+def habit(words: Sequence[str]) -> str:
+    """The advice for a command line of another tool; empty if there is none."""
+    return HABITS.get(' '.join(words[:2])) or HABITS.get(' '.join(words[:1]), '')

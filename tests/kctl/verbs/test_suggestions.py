@@ -1,0 +1,60 @@
+"""The advice for words that are no command of `kctl`."""
+
+from __future__ import annotations
+
+import re
+
+import click
+import pytest
+
+from kctl.main import cli, main
+from kctl.verbs.lib.suggestions import HABITS, Commands
+
+
+@pytest.fixture
+def said(capfd, monkeypatch):
+    monkeypatch.setenv('KUBECONFIG', '/none')
+
+    def run(line):
+        assert main(line.split()) == 1
+        return capfd.readouterr().err
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ('line', 'commands'),
+    [
+        ('up', ['cluster up']), ('start', ['cluster up']), ('stop', ['cluster down']),
+        ('restart', ['cluster restart', 'rollout restart']), ('kubeconfig', ['cluster kubeconfig']),
+        ('cluster backup', ['backup']), ('image list', ['image ls']), ('image import a.tar', ['image load']),
+        ('token rm a', ['token delete']), ('cluster stauts', ['cluster status']), ('aply', ['apply']),
+        ('get clusters', ['cluster list']), ('delete cluster', ['cluster delete']), ('etcd-snapshot save', ['backup']),
+        ('cluster state', ['cluster status']), ('cluster replay', []), ('cluster skill', []), ('store delete', []),
+        ('restored', ['store']), ('select', []), ('rollout redo', []),
+    ],
+)  # fmt: skip
+def test_a_wrong_word_gets_the_right_commands_and_no_dangerous_one(said, line, commands):
+    assert re.findall(r'`kctl ([a-z -]+?)[` ]*(?:`|FILE)', said(line)) == commands
+
+
+@pytest.mark.parametrize(
+    ('line', 'advice'),
+    [('image load nginx:1.27', 'docker save nginx:1.27 | kctl image load'), ('load docker-image a', 'docker save')],
+)
+def test_the_name_of_an_image_is_answered_with_the_pipe_that_loads_it(said, line, advice):
+    assert advice in said(line)
+
+
+def test_every_group_gives_this_advice():
+    context = click.Context(cli)
+    commands = [cli.get_command(context, name) for name in cli.list_commands(context)]
+    assert [c.name for c in commands if isinstance(c, click.Group) and not isinstance(c, Commands)] == []
+
+
+def test_the_advice_names_only_commands_that_exist():
+    for line in re.findall(r'[`|] ?kctl ([^`]*)`', ' '.join(HABITS.values())):
+        command, words = cli, line.split()
+        while isinstance(command, click.Group):
+            command = command.get_command(click.Context(command), words.pop(0))
+        assert command is not None, line
