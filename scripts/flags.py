@@ -1,4 +1,4 @@
-"""Write `docs/flags.md` from the settings of the four components: `python -m scripts.flags`."""
+"""Write `docs/flags.md` from the components' settings, and `docs/kctl.md`: `python -m scripts.flags`."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Literal, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from kctl.local.components import ENTRIES, Entry
+from scripts.generators import commands
 
 COMMAND = 'python -m scripts.flags'
 PAGE = Path(__file__).resolve().parent.parent / 'docs' / 'flags.md'
@@ -29,7 +30,7 @@ A list is written `a,b`, and a map `a=1,b=2`.
 
 `kctl cluster up` sets addresses, directories and certificates by flags. Put the other settings into a
 [configuration file](clusters.md#configuration-file), or give variables at each start: `KNODE_PODS=250 kctl cluster up`.
-For the flags of `kctl` itself, run `kctl help`.
+The options of `kctl` itself have [their own page](kctl.md).
 """
 
 
@@ -72,3 +73,4 @@ def page() -> str:
 
 if __name__ == '__main__':
     PAGE.write_text(page())
+    commands.PAGE.write_text(commands.page())

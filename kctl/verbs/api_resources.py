@@ -25,7 +25,7 @@ from kctl.verbs.lib.session import Session, Verb, say, with_session
 @click.option('--api-group', help='Only this group.')
 @click.option('--verbs', default='', help='Only resources that support all these verbs.')
 @click.option('--sort-by', type=click.Choice(['name', 'kind']), help='By group otherwise.')
-@click.option('--no-headers', is_flag=True)
+@click.option('--no-headers', is_flag=True, help='Print no header line.')
 def command(session: Session, **options: Any) -> None:
     """Print the resources of the server."""
     output, namespaced, api_group = options['output'], options['namespaced'], options['api_group']

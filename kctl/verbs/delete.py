@@ -41,9 +41,9 @@ IMMEDIATE = (
 @click.option('--cascade', cls=flags.Option, alone='background', default='background', help=', '.join(PROPAGATION))
 @click.option('--wait/--no-wait', default=True, help='Wait until the objects are gone.')
 @click.option('--timeout', default='0s', help='Give up waiting after this long; 0 waits for ever.')
-@click.option('--ignore-not-found', is_flag=True)
+@click.option('--ignore-not-found', is_flag=True, help='A missing object is no error.')
 @DRY_RUN
-@click.option('-o', '--output', default='', help='name')
+@click.option('-o', '--output', default='', help='name prints only TYPE/NAME.')
 def command(session: Session, **options: Any) -> None:
     """Delete objects: `delete pod x`, `delete -f file`, `delete pods -l app=x`."""
     if options['output'] not in ('', 'name'):

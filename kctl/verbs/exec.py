@@ -43,10 +43,10 @@ CHUNKS_WAITING_MAX = 16
 @click.command('exec', cls=Verb, context_settings={'ignore_unknown_options': False, 'allow_interspersed_args': True})
 @with_session
 @click.argument('args', nargs=-1)
-@click.option('-c', '--container', default='')
+@click.option('-c', '--container', default='', help='Name of the container.')
 @click.option('-i', '--stdin', is_flag=True, help='Pass standard input on.')
 @click.option('-t', '--tty', is_flag=True, help='With a terminal.')
-@click.option('-q', '--quiet', is_flag=True)
+@click.option('-q', '--quiet', is_flag=True, help='Print only the output of the program.')
 def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     """Run a command in a container: `exec hello-x -- ls -l`, `exec -it deploy/hello -- sh`."""
     if len(args) < 2:

@@ -26,7 +26,7 @@ KINDS = ('Pod', 'Service', 'ReplicationController', 'Deployment', 'ReplicaSet', 
 @flags.FILES
 @click.option('--port', type=int, help="Port of the Service; the containers' by default.")
 @click.option('--target-port', default='', help='Port of the containers, or its name.')
-@click.option('--protocol', default='')
+@click.option('--protocol', default='', help='TCP, UDP or SCTP.')
 @click.option('--name', default='', help="Name of the Service; the workload's by default.")
 @click.option('--type', 'kind', default='', help='ClusterIP, NodePort or LoadBalancer.')
 @click.option('--cluster-ip', default='', help='None makes a headless Service.')

@@ -24,7 +24,7 @@ from kctl.verbs.lib.targets import fetch, objects
 @click.option('-p', '--patch', 'text', help='The patch, as JSON or YAML.')
 @click.option('--patch-file', help='File with the patch.')
 @click.option('--type', 'kind', default='strategic', help='strategic, merge or json.')
-@click.option('--subresource', default='')
+@click.option('--subresource', default='', help='Patch this subresource, such as status or scale.')
 @writing.DRY_RUN
 @writing.OUTPUT
 def command(session: Session, text: str | None, patch_file: str | None, kind: str, **options: Any) -> None:

@@ -36,7 +36,7 @@ def _workloads(session: Session, options: dict[str, Any]) -> list[tuple[Target, 
 @command.command('status', cls=Verb)
 @with_session
 @_chosen
-@click.option('-w', '--watch/--no-watch', default=True)
+@click.option('-w', '--watch/--no-watch', default=True, help='Wait until the rollout is done.')
 @click.option('--timeout', default='0s', help='0: no limit.')
 @click.option('--revision', type=int, default=0, help='Fail if a Deployment has another revision than this.')
 def status(session: Session, watch: bool, timeout: str, revision: int, **options: Any) -> None:

@@ -16,13 +16,18 @@ from kctl.verbs.lib.session import Session, Verb, with_session
 @with_session
 @click.argument('name')
 @click.argument('args', nargs=-1)
-@click.option('--image', required=True)
+@click.option('--image', required=True, help='Image of the container.')
 @click.option('--image-pull-policy', default='', help='Always, IfNotPresent or Never.')
 @click.option('--command', 'as_command', is_flag=True, help='What follows -- is the command, not its arguments.')
 @click.option('--env', 'variables', multiple=True, help='NAME=value; may be repeated.')
 @click.option('--port', type=int, help='A port of the container.')
 @click.option('-l', '--labels', default='', help='a=b,c=d; run=NAME by default.')
-@click.option('--restart', default='Always', type=click.Choice(['Always', 'OnFailure', 'Never']))
+@click.option(
+    '--restart',
+    default='Always',
+    type=click.Choice(['Always', 'OnFailure', 'Never']),
+    help='Restart policy of the pod.',
+)
 @click.option('-i', '--stdin', is_flag=True, hidden=True)
 @click.option('-t', '--tty', is_flag=True, hidden=True)
 @click.option('--attach', is_flag=True, hidden=True)

@@ -19,7 +19,7 @@ from kctl.verbs.lib.targets import objects
 @flags.FILES
 @flags.SELECTOR
 @flags.ALL
-@click.option('--replicas', type=int, required=True)
+@click.option('--replicas', type=int, required=True, help='The new number of replicas.')
 @click.option('--current-replicas', type=int, default=-1, help='Only if this is the present number.')
 @writing.DRY_RUN
 @writing.OUTPUT

@@ -31,9 +31,9 @@ def command() -> None:
 @command.command('node', cls=Verb)
 @with_session
 @click.argument('name', default='')
-@click.option('-l', '--selector', default='')
-@click.option('--sort-by', type=SORTS)
-@click.option('--no-headers', is_flag=True)
+@click.option('-l', '--selector', default='', help='Label selector.')
+@click.option('--sort-by', type=SORTS, help='Sort by usage, highest first.')
+@click.option('--no-headers', is_flag=True, help='Print no header line.')
 def node(session: Session, name: str, **options: Any) -> None:
     """CPU and memory of nodes, and the share of what they can give to pods."""
     items = _ask(session, f'{METRICS}/nodes', name, options['selector'])
@@ -66,12 +66,12 @@ def _share(used: int, of: str | None) -> str:
 @command.command('pod', cls=Verb)
 @with_session
 @click.argument('name', default='')
-@click.option('-l', '--selector', default='')
-@click.option('-A', '--all-namespaces', is_flag=True)
+@click.option('-l', '--selector', default='', help='Label selector.')
+@click.option('-A', '--all-namespaces', is_flag=True, help='Select in all namespaces.')
 @click.option('--containers', is_flag=True, help='One line for each container.')
-@click.option('--sort-by', type=SORTS)
+@click.option('--sort-by', type=SORTS, help='Sort by usage, highest first.')
 @click.option('--sum', 'sum_', is_flag=True, help='Add the sum of all.')
-@click.option('--no-headers', is_flag=True)
+@click.option('--no-headers', is_flag=True, help='Print no header line.')
 def pod(session: Session, name: str, **options: Any) -> None:
     """CPU and memory of pods."""
     wide, parts = options['all_namespaces'], options['containers']

@@ -30,7 +30,7 @@ def command() -> None:
 
 @command.command('ls', cls=Verb)
 @with_session
-@click.option('--no-headers', is_flag=True)
+@click.option('--no-headers', is_flag=True, help='Print no header line.')
 def ls(session: Session, no_headers: bool) -> None:
     """List the volumes and snapshots of all namespaces, with their nodes and directories."""
     volumes = {name_of(v): v for v in _list(session, PERSISTENTVOLUMES.path())}

@@ -20,9 +20,18 @@ def backup_options(command: Command) -> Command:
     options = (
         click.option('--backup-schedule', metavar='CRON', help='When to back up, in UTC: "0 3 * * *", "@every 6h".'),
         click.option('--backup-dir', metavar='DIR', callback=_absolute, help='Where scheduled backups are written.'),
-        click.option('--backup-passphrase-file', metavar='FILE', callback=_absolute, help='Their passphrase.'),
-        click.option('--backup-keep', type=click.IntRange(1), metavar='N', help='How many are kept (7).'),
-        click.option('--backup-copy-dir', metavar='DIR', callback=_absolute, help='A second directory for them.'),
+        click.option(
+            '--backup-passphrase-file',
+            metavar='FILE',
+            callback=_absolute,
+            help='File with the passphrase of scheduled backups.',
+        ),
+        click.option(
+            '--backup-keep', type=click.IntRange(1), metavar='N', help='How many scheduled backups are kept (7).'
+        ),
+        click.option(
+            '--backup-copy-dir', metavar='DIR', callback=_absolute, help='A second directory for scheduled backups.'
+        ),
         click.option('--backup-command', metavar='COMMAND', help='Shell command that copies the new backup, "$1".'),
     )
     for option in reversed(options):
