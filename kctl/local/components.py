@@ -167,7 +167,7 @@ class Plan:
             for n in range(1, self._layout.stores + 1):
                 intact.mark_new(self._layout, n, self._env)
         for authority, leaf in self._leaves():
-            self._ensure(authority, leaf)
+            authority.ensure(leaf, anew=self._anew)
         self._authority.signing_key(TOKEN_KEY)
         self._authority.secret_keys(SECRET_KEYS)
         self._write_kubeconfig(ADMIN, people=True)
@@ -223,9 +223,6 @@ class Plan:
         self._store_authority = self._store_authority.forget()
         self._authority.forget_signing_keys(TOKEN_KEY)
         self.prepare()
-
-    def _ensure(self, authority: Authority, leaf: Leaf) -> tuple[Path, Path]:
-        return authority.ensure(leaf, anew=self._anew)
 
     def store_identity(self) -> Identity:
         """How `kctl` itself speaks to the store's members. Raises BadCertificate."""
