@@ -407,7 +407,7 @@ class Plan:
 
     def _write_kubeconfig(self, leaf: Leaf, *, people: bool = False) -> None:
         lay, disk = self._layout, self._env.disk
-        certificate, key = self._ensure(self._authority, leaf)
+        certificate, key = self._authority.ensure(leaf, anew=self._anew)
         text = kubeconfig(
             self._admin_urls() if people else lay.api_urls(),
             self._authority.certificate_pem,
