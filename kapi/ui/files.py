@@ -11,9 +11,14 @@ import secrets
 from functools import cache
 from pathlib import Path
 
+import orjson
 from aiohttp import web
 
+from kcore.logql.levels import RULE
+
 ROOT = Path(__file__).with_name('static')
+LEVELS = ROOT / 'levels.js'
+"""This module is generated, so that the dashboard detects log levels by the rule of the log store."""
 PAGES = {'/ui/': 'index.html', '/swagger-ui/': 'swagger.html'}
 TYPES = {'.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml', '.txt': 'text/plain'}
 HEADERS = {
@@ -71,13 +76,13 @@ def _page(request: web.BaseRequest, path: str) -> web.Response:
 def _files() -> dict[str, Path]:
     """By URL path. Vendored files are stored compressed."""
     found = {f'/ui/{file.relative_to(ROOT).as_posix()}'.removesuffix('.gz'): file for file in ROOT.rglob('*')}
-    return {path: file for path, file in found.items() if Path(path).suffix in TYPES}
+    return {path: file for path, file in found.items() if Path(path).suffix in TYPES} | {'/ui/levels.js': LEVELS}
 
 
 @cache
 def _content(file: Path, *, zipped: bool) -> tuple[bytes, str]:
     """The body and its ETag."""
-    body = file.read_bytes()
+    body = b'export default %s;\n' % orjson.dumps(RULE) if file == LEVELS else file.read_bytes()
     if zipped != (file.suffix == '.gz'):
         body = gzip.compress(body, mtime=0) if zipped else gzip.decompress(body)
     return body, f'"{hashlib.sha256(body).hexdigest()[:20]}"'

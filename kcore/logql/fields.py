@@ -1,4 +1,4 @@
-"""Extracts fields from a log line: its level, and the keys of JSON or logfmt."""
+"""Extracts the keys of JSON or logfmt from a log line."""
 
 from __future__ import annotations
 
@@ -14,30 +14,7 @@ from kcore.logql.model import Labels, label_name
 ERROR = '__error__'
 NAME_CHARS_MAX = 256
 """The longest name of a nested JSON key, which repeats the names of its parents."""
-_NAMES = {
-    'trace': 'trace trc', 'debug': 'debug dbg', 'info': 'info inf notice', 'warn': 'warn warning wrn',
-    'error': 'error err', 'critical': 'critical crit', 'fatal': 'fatal panic emerg',
-}  # fmt: skip
-_WORDS = {word.encode(): level for level, words in _NAMES.items() for word in words.split()}
-_LEVELS = _WORDS | {b'i': 'info', b'w': 'warn', b'e': 'error', b'f': 'fatal', b'information': 'info'}
-_KLOG = re.compile(rb'([iwef])\d{4} \d\d:')
-_LEVEL, _SEVERITY = (re.compile(key + rb'(?:": ?"|="?)([a-z]+)') for key in (b'l(?:evel|vl)', b'severity'))
-_DELIMITERS = bytes.maketrans(b'[]()<>|:', b' ' * 8)
-_ESCAPE = re.compile(rb'\x1b\[[0-9;:?]*[A-Za-z]')
 _PAIR = re.compile(r'([^\s="]+)(?:=("(?:[^"\\]|\\.)*+"?|\S*))?')
-
-
-def plain(text: bytes) -> bytes:
-    """Without the terminal's escape sequences for colours and the cursor."""
-    return _ESCAPE.sub(b'', text)
-
-
-def level(line: bytes) -> str:
-    """A line's level: from a klog header, else a level field in the first 1,024 bytes, else a word in the first 128."""
-    head = line[:1024].lower()
-    if found := _KLOG.match(head) or _LEVEL.search(head) or _SEVERITY.search(head):
-        return _LEVELS.get(found[1], 'unknown')
-    return next(filter(None, map(_WORDS.get, head[:128].translate(_DELIMITERS).split())), 'unknown')
 
 
 def logfmt(line: bytes, keys: Mapping[str, str] | None = None) -> Labels:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 
 from kcore.logql.fields import ERROR
+from kcore.logql.levels import plain
 from kcore.logql.model import Labels, QueryError
 from kcore.logql.values import regex
 
@@ -16,7 +17,6 @@ FORMATTED_CHARS_MAX = 256 << 10
 COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {
     '==': operator.eq, '!=': operator.ne, '>': operator.gt, '>=': operator.ge, '<': operator.lt, '<=': operator.le,
 }  # fmt: skip
-_COLOR = re.compile(rb'\x1b\[[0-9;]*[A-Za-z]')
 _PLACEHOLDER = re.compile(r'\{\{ *(?:\.|(?=__line__))(\w+) *\}\}')
 
 Stage = Callable[[bytes, Labels], bytes | None]
@@ -47,7 +47,8 @@ class LineFilter:
         ]
 
     def __call__(self, line: bytes, labels: Labels) -> bytes | None:
-        return line if any(test(line) for test in self._tests) == self.keeps else None
+        text = plain(line)
+        return line if any(test(text) for test in self._tests) == self.keeps else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +86,7 @@ class Rewrite:
         return self.change(line, labels)
 
 
-DECOLORIZE = Rewrite(lambda line, _: _COLOR.sub(b'', line))
+DECOLORIZE = Rewrite(lambda line, _: plain(line))
 
 
 def comparison(name: str, op: str, bound: float, convert: Callable[[str], float]) -> Condition:
@@ -109,7 +110,7 @@ def extraction(fields: Callable[[bytes], Labels]) -> Stage:
     """A stage that adds a line's fields as labels. A field whose name is taken gets the suffix `_extracted`."""
 
     def extract(line: bytes, labels: Labels) -> bytes:
-        for name, value in fields(line).items():
+        for name, value in fields(plain(line)).items():
             if name and value and labels.setdefault(name, value) != value:
                 labels[f'{name}_extracted'] = value
         return line

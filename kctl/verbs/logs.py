@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from typing import Any
 
 import click
@@ -23,11 +24,23 @@ from kctl.verbs.lib.targets import named
 
 STREAMS_MAX = 5
 """Logs followed at once unless --max-log-requests says otherwise; more is an error."""
+AROUND = click.IntRange(0, 1000)
 SELECTED_TAIL = 10
 """How many lines are shown of each pod that a selector chooses."""
+_CONTEXT = ('before_context', 'after_context')
 
 
-@click.command('logs', cls=Verb)
+class _Logs(Verb):
+    """Reads `-A` with a number as grep does. Without one, it means all namespaces, as for the other verbs."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        for at, (arg, following) in enumerate(pairwise([*args, ''])):
+            if arg.startswith('-A') and (arg[2:] or following).isdecimal():
+                args[at] = f'--after-context={arg[2:]}'.rstrip('=')
+        return super().parse_args(ctx, args)
+
+
+@click.command('logs', cls=_Logs)
 @with_session
 @click.argument('args', nargs=-1)
 @click.option('-f', '--follow', is_flag=True, help='Keep printing new lines.')
@@ -49,13 +62,18 @@ SELECTED_TAIL = 10
 @click.option('-E', '--regexp', is_flag=True, help='The text of --search is a regular expression (RE2).')
 @click.option('-i', '--ignore-case', is_flag=True, help='With --search: ignore case.')
 @click.option('--level', type=click.Choice(LEVELS, case_sensitive=False), help='Search for this level and higher ones.')
+@click.option('-B', '--before-context', type=AROUND, metavar='N', help='Also print N lines before each match.')
+@click.option('--after-context', type=AROUND, metavar='N', help='Also print N lines after each match; short: -A N.')
+@click.option('-C', '--context-lines', type=AROUND, metavar='N', help='Also print N lines before and after each match.')
 @click.option('--until-time', default='', help='With --search: only before this time (RFC 3339).')
 @click.option('-A', '--all-namespaces', is_flag=True, help='With --search: all namespaces that you may read.')
 def command(session: Session, **options: Any) -> int:
     """Print logs: `logs x`, `logs -f deploy/hello`, `logs -l app=hello --tail=20`, `logs --search error`."""
     if options['search'] is not None or options['level']:
         return _search(session, options)
-    _refuse(options, ('regexp', 'ignore_case', 'until_time', 'all_namespaces'), 'needs --search')
+    _refuse(
+        options, ('regexp', 'ignore_case', 'until_time', 'all_namespaces', *_CONTEXT, 'context_lines'), 'needs --search'
+    )
     if options['tail'] is None:
         options['tail'] = SELECTED_TAIL if options['selector'] else -1
     _check(options)
@@ -117,9 +135,13 @@ def _search(session: Session, options: dict[str, Any]) -> int:
         pages = search.follow(LINES_MAX if tail < 0 else tail)
     else:
         pages = search.pages(forward=True) if tail < 0 else [search.last(tail)]
+    before, after = (options['context_lines'] or 0 if options[name] is None else options[name] for name in _CONTEXT)
     found = False
-    for page in pages:
+    for page in search.with_context(pages, before, after) if before or after else pages:
         for line in page:
+            if line is None:
+                sys.stdout.buffer.write(b'--\n')
+                continue
             where = f'[{"" if namespace else line.namespace + "/"}pod/{line.pod}/{line.container}] '
             when = f'{format_nano(line.time)} ' if options['timestamps'] else ''
             sys.stdout.buffer.write(f'{where if options["prefix"] or not pod else ""}{when}{line.text}\n'.encode())

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kcore.logql.fields import level
+from kcore.logql.levels import level
 from kcore.logql.metrics import evaluate, ranges
 from kcore.logql.model import QueryError, pod_label_name
 from kcore.logql.parser import parse, parse_logs
@@ -71,6 +71,10 @@ def test_parser_stages_extract_the_expected_labels(stages, line, labels):
         ('{"msg":"no error here","level":"INFO"}', 'info'), ('t=1 lvl=warning', 'warn'), ('panic: x', 'fatal'),
         ('{"severity": "CRITICAL"}', 'critical'), ('E0102 03:04:05.1 1 a.go:1] info', 'error'),
         ('2026/01/02 [error] 1#1', 'error'), ('DEBUG:root:error', 'debug'), ('GET /error.html 0 errors', 'unknown'),
+        ('\x1b[31mERROR\x1b[0m no card', 'error'), ('\x1b[2mlevel\x1b(B\x1b[m=\x1b[33mwarn', 'warn'),
+        ('\x1b[31mERRO\x1b[0m[0000] x', 'error'), ('{"level":50,"msg":"info"}', 'error'),
+        ('{"levelname": "WARNING"}', 'warn'), ('{"level":503}', 'unknown'), ('ERROR fill level=50', 'error'),
+        ('INFO fill level=50', 'info'),
     ],
 )  # fmt: skip
 def test_the_level_of_common_formats_is_detected(line, expected):

@@ -19,6 +19,7 @@ from kapi.server.loki.nodes import Nodes, as_streams, with_warnings
 from kapi.server.loki.samples import samples
 from kapi.server.loki.tail import Tail
 from kcore.logql import fields
+from kcore.logql.levels import plain
 from kcore.logql.metrics import ranges
 from kcore.logql.model import API, LEVEL, Labels, QueryError, Search, nanoseconds
 from kcore.logql.parser import parse, parse_logs
@@ -117,8 +118,9 @@ class _Request:
         entries, _ = await self._nodes(parse_logs(search.query)).lines(search)
         found: dict[str, dict[str, str]] = defaultdict(dict)
         for _time, line, labels in entries:
-            parser, extract = ('json', fields.json) if line.startswith('{') else ('logfmt', fields.logfmt)
-            for name, value in extract(line.encode()).items():
+            text = plain(line.encode())
+            parser, extract = ('json', fields.json) if text.startswith(b'{') else ('logfmt', fields.logfmt)
+            for name, value in extract(text).items():
                 found[name][value] = parser
             found[LEVEL][labels.get(LEVEL, 'unknown')] = ''
             await asyncio.sleep(0)  # other requests go on

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 import orjson
@@ -21,6 +22,7 @@ class Line(NamedTuple):
     namespace: str
     pod: str
     container: str
+    node: str
     text: str
 
 
@@ -33,8 +35,7 @@ def query_of(exact: Mapping[str, str], selector: str, options: Mapping[str, Any]
         requirements = selectors.parse_label_selector(selector).requirements
     except selectors.SelectorError as e:
         raise CliError(f'invalid selector "{selector}": {e}') from None
-    matchers = [f'{name}={_quoted(value)}' for name, value in exact.items() if value]
-    query = '{' + ', '.join([*matchers, *map(_matcher, requirements)]) + '}'
+    query = _selector(exact, *map(_matcher, requirements))
     text, is_regex = options['search'] or '', options['regexp']
     if text and options['ignore_case']:
         text, is_regex = '(?i)' + (text if is_regex else re.escape(text)), True
@@ -43,6 +44,11 @@ def query_of(exact: Mapping[str, str], selector: str, options: Mapping[str, Any]
     if options['level']:
         query += f' | {LEVEL}=~"{"|".join(LEVELS[LEVELS.index(options["level"]) :])}"'
     return query
+
+
+def _selector(exact: Mapping[str, str], *more: str) -> str:
+    matchers = [f'{name}={_quoted(value)}' for name, value in exact.items() if value]
+    return '{' + ', '.join([*matchers, *more]) + '}'
 
 
 def _matcher(requirement: selectors.Requirement) -> str:
@@ -98,6 +104,27 @@ class LogSearch:
             self._report(message.get('warnings', ()))
             yield _lines(message['streams'])
 
+    def with_context(self, pages: Iterable[list[Line]], before: int, after: int) -> Iterator[list[Line | None]]:
+        """Each match with the lines of its container around it. No line comes twice, and None stands for a gap."""
+        printed: dict[str, int] = {}
+        previous = ''
+        for match in (line for page in pages for line in page):
+            labels = {'namespace': match.namespace, 'pod': match.pod, 'container': match.container, 'node': match.node}
+            query = _selector(labels)
+            start = printed.get(query, -1) + 1
+            earlier = self._range(
+                query, before + 2, direction='backward', start=str(start), end=max(start, match.time + 1)
+            )
+            later = self._range(query, after, direction='forward', start=match.time + 1) if after else []
+            if lines := [line for line in (*earlier[-before - 1 :], *later) if line.time >= start]:
+                gap = previous and (query != previous or len(earlier) > before + 1)
+                yield [None, *lines] if gap else [*lines]
+                printed[query], previous = lines[-1].time, query
+
+    def _range(self, query: str, limit: int, **params: int | str) -> list[Line]:
+        answer = self._http.get(f'{API}query_range', {'query': query, 'limit': limit, **params})
+        return _lines(answer['data']['result'])
+
     def _report(self, warnings: Iterable[str]) -> None:
         for text in sorted(warnings):
             self.warnings.add(text)
@@ -106,7 +133,7 @@ class LogSearch:
 
 def _lines(streams: Iterable[Obj]) -> list[Line]:
     return sorted(
-        Line(int(time), s['stream']['namespace'], s['stream']['pod'], s['stream']['container'], text)
-        for s in streams
-        for time, text in s['values']
+        Line(int(time), labels['namespace'], labels['pod'], labels['container'], labels['node'], text)
+        for labels, values in map(itemgetter('stream', 'values'), streams)
+        for time, text in values
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 
-from kcore.logql.fields import level
+from kcore.logql.levels import level, plain
 from kcore.logql.model import LEVEL, TIME_MAX, Grant, Labels
 from kcore.logql.pipeline import LineFilter, LogQuery
 from kcore.logql.values import regex
@@ -83,7 +83,10 @@ class Scan:
         text, read_stamps = block
         if self._find is None:
             return list(zip(read_stamps(), text.split(b'\n'), strict=True))
-        found = list(self._matching(text, self._find))
+        found = list(self._matching(searched := plain(text), self._find))
+        if found and len(searched) != len(text):
+            coloured = text.split(b'\n')
+            found = [(number, coloured[number]) for number, _ in found]
         stamps = read_stamps() if found else []
         return [(stamps[number], line) for number, line in found]
 

@@ -11,6 +11,7 @@ import io
 import re
 from collections.abc import Callable, Iterable
 
+from kcore.logql.levels import plain
 from kcore.logql.pipeline import LineFilter
 
 _SEPARATORS = b' \t,/'
@@ -19,6 +20,8 @@ _TABLE = bytes.maketrans(_SEPARATORS, b' ' * len(_SEPARATORS)).lower()
 _DELETED = bytes(set(range(256)) - set(_LETTERS + _LETTERS.upper() + _SEPARATORS + b'\n'))
 _PHRASES = re.compile(r'(?:\(\?i\))?((?:[\w |.,:;=/"\'@#%&<>!~-]|(?<=\.)[*+]|\\[^\w|])*)', re.ASCII)
 """A regular expression of only literal text, wildcards and alternatives."""
+_PLAIN = b'!'
+"""Begins a list that was made without colour codes. The lists of release 0.2.0 lack it, and could hide a match."""
 _FOLDED = ('\N{KELVIN SIGN}'.encode(), '\N{LATIN SMALL LETTER LONG S}'.encode())
 """The non-ASCII letters that `(?i)k` and `(?i)s` match."""
 
@@ -27,15 +30,19 @@ def word_list(text: bytes) -> bytes | None:
     """Build the word list of a block's text; None if the text has no useful list."""
     if not text.isascii() and any(letter in text for letter in _FOLDED):
         return None
-    lines = set(io.BytesIO(text.translate(_TABLE, _DELETED)))
+    lines = set(io.BytesIO(plain(text).translate(_TABLE, _DELETED)))
     words = b' '.join(set(b' '.join(lines).split()))
-    return words if len(words) * 16 <= len(text) else None
+    return _PLAIN + words if len(words) * 16 <= len(text) else None
 
 
 def word_test(filters: Iterable[LineFilter]) -> Callable[[bytes], bool]:
     """Build a test for a block's word list. If the test fails, no line of the block passes all filters."""
     needs = [[phrase.encode().translate(_TABLE, _DELETED).split() for phrase in _phrases(f)] for f in filters]
-    return lambda words: all(any(all(word in words for word in phrase) for phrase in choice) for choice in needs)
+
+    def test(words: bytes) -> bool:
+        return all(any(all(word in words for word in phrase) for phrase in choice) for choice in needs)
+
+    return lambda words: not words.startswith(_PLAIN) or test(words)
 
 
 def _phrases(line_filter: LineFilter) -> Iterable[str]:
@@ -43,7 +50,7 @@ def _phrases(line_filter: LineFilter) -> Iterable[str]:
     for text in line_filter.texts:
         if not line_filter.is_regex:
             yield text
-        elif plain := _PHRASES.fullmatch(text):
-            yield from plain[1].replace('.', ' ').split('|')
+        elif simple := _PHRASES.fullmatch(text):
+            yield from simple[1].replace('.', ' ').split('|')
         else:
             yield ''

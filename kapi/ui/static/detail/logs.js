@@ -5,7 +5,7 @@ import { podsOf } from '../lib/objects.js';
 import { pageLink } from '../lib/router.js';
 import { batched, Cell, pause, useCell } from '../lib/state.js';
 import { Button, Note, Problem, Search, Select, Toggle } from '../parts/basics.js';
-import { compile, download, LEVELS, LINES_MAX, Lines, levelOf, plain } from '../parts/lines.js';
+import { compile, download, LEVELS, LINES_MAX, Lines, levelOf, levelTone, plain } from '../parts/lines.js';
 import { report } from '../parts/overlays.js';
 import { html, useEffect, useMemo, useState } from '../vendor/preact.js';
 import { useContainers } from './containers.js';
@@ -68,7 +68,7 @@ class Follower extends Cell {
         if (stamp <= seen) continue;
         const text = plain(line.slice(stamp.length + 1));
         run.stamp = stamp;
-        this.arrived.push({ time: Date.parse(stamp), source, text, level: levelOf(text) });
+        this.arrived.push({ time: Date.parse(stamp), source, text, level: levelTone(levelOf(text)) });
       }
       this.publish();
     };

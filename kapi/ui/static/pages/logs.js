@@ -3,15 +3,17 @@
 import { request, stream } from '../api/client.js';
 import { scope } from '../api/scope.js';
 import { counted, dateAndTime, parseDuration } from '../lib/format.js';
-import { setParams } from '../lib/router.js';
+import { pageLink, setParams } from '../lib/router.js';
 import { batched, pause, useAsync, useCell } from '../lib/state.js';
 import { Button, Heading, Note, Problem, Search, Select, Toggle } from '../parts/basics.js';
-import { compile, download, LEVELS, LINES_MAX, Lines, levelOf, plain, sourceOf } from '../parts/lines.js';
+import { compile, download, LEVELS, LINES_MAX, Lines, levelTone, plain, sourceOf } from '../parts/lines.js';
 import { html, useEffect, useState } from '../vendor/preact.js';
 
 const LOKI = '/loki/api/v1';
 const LIMIT = 1000;
 const BARS = 60;
+// The lines around a line end this long after it, so that they include its stack trace.
+const AFTER_MS = 1000;
 const SPANS = ['5m', '15m', '1h', '6h', '24h', '7d'].map((span) => [span, `Last ${span}`]);
 const DETECTED = { warn: 'warn|error|critical|fatal', bad: 'error|critical|fatal' };
 const quote = JSON.stringify;
@@ -34,12 +36,12 @@ function queryOf({ q = '', labels = '', level }, namespaces) {
 
 const byTime = (a, b) => (a.stamp > b.stamp) - (a.stamp < b.stamp);
 const linesOf = (streams) =>
-  streams.flatMap(({ stream: { namespace, pod, detected_level = '' }, values }) =>
+  streams.flatMap(({ stream: { namespace, pod, detected_level }, values }) =>
     values.map(([stamp, text]) => ({
       stamp,
       time: Number(stamp) / 1e6,
       source: `${namespace}/${pod}`,
-      level: levelOf(detected_level),
+      level: levelTone(detected_level),
       text: plain(text),
     })),
   );
@@ -88,7 +90,7 @@ function Histogram({ query, since, run }) {
       for (const { metric, values } of data.result) {
         for (const [seconds, count] of values) {
           const bar = bars[Math.round((seconds * 1000 - first) / step)];
-          for (const name of ['total', levelOf(metric.detected_level ?? '') || 'info']) bar[name] += Number(count);
+          for (const name of ['total', levelTone(metric.detected_level) || 'info']) bar[name] += Number(count);
         }
       }
       return bars;
@@ -148,6 +150,14 @@ export default function LogSearch({ params }) {
   // Lines can share a time stamp, so the earlier page includes this page's first one.
   const earlier = () =>
     setParams({ until: String(BigInt(lines[0].stamp) + BigInt(lines[0].stamp !== lines.at(-1).stamp)) });
+  function around({ source, time }) {
+    const [namespace, pod] = source.split('/');
+    return pageLink('logs', {
+      labels: `namespace=${namespace} pod=${pod}`,
+      since,
+      until: nanoseconds(time + AFTER_MS),
+    });
+  }
   const count = `${counted(lines.length, 'line')}${until ? ` before ${dateAndTime(until / 1e6)}` : ''}`;
   return html`
     <${Heading} title="Log search" note=${loading ? 'Searching…' : count}>
@@ -161,6 +171,7 @@ export default function LogSearch({ params }) {
     <${Problem} error=${error} />
     ${warnings.map((text) => html`<${Note}>${text}<//>`)}
     ${query && !live && html`<${Histogram} query=${query} since=${since} run=${run} />`}
-    <${Lines} lines=${lines} pattern=${compile(q).pattern} wrap=${wrap} sources empty=${value && 'No line matches.'} />
+    <${Lines} lines=${lines} pattern=${compile(q).pattern} wrap=${wrap} sources around=${around}
+      empty=${value && 'No line matches.'} />
     ${query && html`<p class="muted">LogQL: <code>${query}</code></p>`}`;
 }

@@ -1,5 +1,6 @@
 // Log lines: one colour per source, matches marked, and the end kept in view.
 
+import RULE from '../levels.js';
 import { dateAndTime, timeOfDay } from '../lib/format.js';
 import { useViewport } from '../lib/viewport.js';
 import { html, useLayoutEffect, useState } from '../vendor/preact.js';
@@ -10,8 +11,11 @@ const LINE_CHARS_MAX = 16_384;
 const WRAPPED_MAX = 1000;
 const MARKS_MAX = 50;
 const LINE_HEIGHT = 20;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal escape sequences
-const ESCAPES = /\x1b\[[\d;?]*[A-Za-z]|[\r\n]/g;
+const ESCAPES = new RegExp(`${RULE.escapes}|[\r\n]`, 'g');
+const PATTERNS = RULE.patterns.map((source) => new RegExp(source));
+const DELIMITERS = new RegExp(`[\\s${RULE.delimiters.replace(/./g, '\\$&')}]`);
+const [WORDS, VALUES] = [RULE.words, RULE.values].map((table) => new Map(Object.entries(table)));
+const TONES = { warn: 'warn', error: 'bad', critical: 'bad', fatal: 'bad' };
 
 export const LEVELS = [
   ['', 'All levels'],
@@ -19,15 +23,21 @@ export const LEVELS = [
   ['bad', 'Errors'],
 ];
 
-/** `bad`, `warn` or nothing, from a level's name or the start of a line. */
+/** The level of a plain line, as the log store detects it (kcore/logql/levels.py). */
 export function levelOf(text) {
-  const start = text.slice(0, 120);
-  if (/\b(error|fatal|critical|panic)\b|^[EF]\d{4} /i.test(start)) return 'bad';
-  return /\bwarn(ing)?\b|^W\d{4} /i.test(start) ? 'warn' : '';
+  const head = text.slice(0, RULE.fieldChars).toLowerCase();
+  const field = PATTERNS.map((pattern) => head.match(pattern)).find(Boolean);
+  const words = head.slice(0, RULE.wordChars).split(DELIMITERS);
+  return (field ? VALUES.get(field[1]) : WORDS.get(words.find((word) => WORDS.has(word)))) ?? 'unknown';
 }
 
-export const plain = (text) =>
-  (text.length > LINE_CHARS_MAX ? `${text.slice(0, LINE_CHARS_MAX)}…` : text).replace(ESCAPES, '');
+/** `bad`, `warn` or nothing. */
+export const levelTone = (level) => TONES[level] ?? '';
+
+export function plain(text) {
+  const shown = text.replace(ESCAPES, '');
+  return shown.length > LINE_CHARS_MAX ? `${shown.slice(0, LINE_CHARS_MAX)}…` : shown;
+}
 
 /** The regular expression of a search, which is plain text or stands between slashes. */
 export const sourceOf = (search) => search.match(/^\/(.+)\/$/)?.[1] ?? search.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
@@ -65,8 +75,8 @@ function hueOf(source) {
   return hues.get(source);
 }
 
-/** A line is `{time, source, level, text}`. */
-export function Lines({ lines, pattern, wrap, sources, empty }) {
+/** A line is `{time, source, level, text}`. With `around`, its time links to `around(line)`. */
+export function Lines({ lines, pattern, wrap, sources, around, empty }) {
   const [pinned, setPinned] = useState(true);
   const { ref, first, last, above, below } = useViewport(lines.length, LINE_HEIGHT);
   useLayoutEffect(() => {
@@ -75,9 +85,11 @@ export function Lines({ lines, pattern, wrap, sources, empty }) {
   const onScroll = ({ target }) =>
     setPinned(target.scrollHeight - target.scrollTop - target.clientHeight < LINE_HEIGHT);
   const today = new Date().setHours(0, 0, 0, 0);
+  const when = (line) => (line.time < today ? dateAndTime : timeOfDay)(line.time);
+  const linked = (line) => html`<a class="muted" href=${around(line)} title="The lines around it">${when(line)}</a>`;
   const row = (line) => html`
     <div key=${line} class=${line.level}>
-      <span class="muted">${(line.time < today ? dateAndTime : timeOfDay)(line.time)} </span>
+      <span class="muted">${around ? linked(line) : when(line)} </span>
       ${sources && html`<span class="source" style=${{ '--hue': hueOf(line.source) }}>${line.source} </span>`}
       ${marked(line.text, pattern)}
     </div>`;

@@ -28,6 +28,19 @@ async def test_the_search_optimisations_miss_no_line(node: Node):
         assert await node.lines('{}' + stages) == expected, stages
 
 
+async def test_a_search_sees_through_colours_also_in_blocks_of_an_earlier_release(node: Node, monkeypatch):
+    line = '\x1b[2mlevel\x1b[0m=\x1b[31merror\x1b[0m no card'
+    node.print('0' * 900, line)
+    with monkeypatch.context() as patch:
+        await node.collector.current()
+        patch.setattr('knode.logs.store.store.word_list', lambda text: b'mlvlmmrrorm no r')
+        node.print('0' * 900, line, pod='old')
+        await node.collector.current()
+    for stages in ('|= "level=error no"', '|~ "^level=e"', '| logfmt | level="error"', '| detected_level="error"'):
+        assert await node.lines('{}' + stages) == [line] * 2, stages
+    assert await node.lines('{} |= "31m"') == []
+
+
 async def test_a_rare_word_decompresses_only_its_block(node: Node, monkeypatch):
     for pod in 'abc':
         node.print(*(f'request {n:x} done' for n in range(100)), 'segfault' * (pod == 'b'), pod=pod)
