@@ -22,7 +22,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.patch import strategic_merge_patch
 from kcore.meta.schema import Node
 from tests.kapi.objects import full_of, value_of
-from tests.kcore.meta.test_fields import NOW
+from tests.kcore.meta.things import NOW
 
 CM = '/api/v1/namespaces/default/configmaps'
 EXAMPLES = 15

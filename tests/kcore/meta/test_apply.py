@@ -1,6 +1,4 @@
-"""Field ownership: apply, conflicts, taking over, letting go, and the record of plain updates."""
-
-from datetime import UTC, datetime
+"""Server-side apply: conflicts, taking fields over and letting them go."""
 
 import orjson
 import pytest
@@ -9,62 +7,8 @@ from hypothesis import strategies as st
 
 from kcore.meta import fields, fieldsets
 from kcore.meta.fields import Manager, apply, conflict_message, record_update
-from kcore.meta.fieldsets import changes
 from kcore.meta.merging import prune
-from kcore.meta.schema import ANY, Node
-
-NOW = datetime(2026, 1, 1, tzinfo=UTC)
-LATER = datetime(2026, 1, 2, tzinfo=UTC)
-_string, _int = Node('string'), Node('int32')
-_port = Node('object', 'Port', {'port': _int, 'protocol': _string, 'name': _string})
-_container = Node(
-    'object',
-    'Container',
-    {
-        'name': _string,
-        'image': _string,
-        'args': Node('array', items=_string),
-        'ports': Node('array', items=_port, list_type='map', keys=('port', 'protocol')),
-    },
-)
-_meta = Node(
-    'object',
-    'Meta',
-    {
-        'name': _string,
-        'labels': Node('map', items=_string),
-        'annotations': Node('map', items=_string),
-        'finalizers': Node('array', items=_string, list_type='set'),
-        'managedFields': Node('array', items=Node('any')),
-    },
-)
-_spec = Node(
-    'object',
-    'Spec',
-    {
-        'replicas': _int,
-        'selector': Node('object', 'Sel', {'matchLabels': Node('map', items=_string)}, atomic=True),
-        'containers': Node('array', items=_container, list_type='map', keys=('name',)),
-    },
-)
-SCHEMA = Node('object', 'Thing', {'metadata': _meta, 'spec': _spec, 'status': Node('object', 'St', {'n': _int})})
-A, B = Manager('a', 'Apply', 'v1'), Manager('b', 'Apply', 'v1')
-U = Manager('editor', 'Update', 'v1')
-
-
-def thing(spec=None, **metadata):
-    return {'metadata': {'name': 't', **metadata}, **({'spec': spec} if spec is not None else {})}
-
-
-def applied(live, config, who=A, now=NOW, **options):
-    result = apply(live, config, SCHEMA, who, now, **options)
-    assert not result.conflicts, result.conflicts
-    return result.merged
-
-
-def owner_paths(obj, name):
-    entry = next(e for e in obj['metadata']['managedFields'] if e['manager'] == name)
-    return {fieldsets.show(p) for p in fieldsets.decode(entry['fieldsV1'])}
+from tests.kcore.meta.things import LATER, NOW, SCHEMA, A, B, applied, owner_paths, thing
 
 
 def test_the_first_apply_creates_the_object_and_owns_its_fields():
@@ -188,47 +132,6 @@ def test_duplicate_items_are_refused():
         apply(None, thing({'containers': [{'name': 'c'}, {'name': 'c'}]}), SCHEMA, A, NOW)
 
 
-def test_an_update_owns_what_it_changed_and_takes_it_from_others():
-    live = applied(None, thing({'replicas': 1}, labels={'k': 'v'}))
-    new = thing({'replicas': 3}, labels={'k': 'v', 'new': '1'})
-    new['metadata']['managedFields'] = record_update(live, new, SCHEMA, U, LATER)
-    assert owner_paths(new, 'editor') == {'.spec.replicas', '.metadata.labels.new'}
-    assert owner_paths(new, 'a') == {'.metadata.labels.k'}
-    result = apply(new, thing({'replicas': 1}, labels={'k': 'v'}), SCHEMA, A, LATER)
-    assert conflict_message(result.conflicts) == (
-        'Apply failed with 1 conflict: conflict with "editor" using v1: .spec.replicas'
-    )
-
-
-def test_status_and_spec_are_owned_through_their_own_endpoints():
-    live = applied(None, thing({'replicas': 1}))
-    new = {**thing({'replicas': 2}), 'status': {'n': 1}}
-    (main,) = record_update(live, new, SCHEMA, U, NOW)
-    assert main['fieldsV1'] == {'f:spec': {'f:replicas': {}}}
-    _, status = record_update(live, new, SCHEMA, Manager('kubelet', 'Update', 'v1', 'status'), NOW)
-    assert status['fieldsV1'] == {'f:status': {'.': {}, 'f:n': {}}}
-    assert status['subresource'] == 'status'
-
-
-def test_a_creator_owns_the_maps_that_it_adds_but_not_what_go_always_writes():
-    endpoint = fields.Endpoint(zero={'spec': {'containers': None}})
-    (entry,) = record_update(
-        None, thing({'containers': [{'name': 'c'}]}, labels={'a': 'b'}), SCHEMA, U, NOW, endpoint=endpoint
-    )
-    assert entry['fieldsV1'] == {
-        'f:metadata': {'f:labels': {'.': {}, 'f:a': {}}},
-        'f:spec': {'f:containers': {'k:{"name":"c"}': {'.': {}, 'f:name': {}}}},
-    }
-
-
-def test_a_list_item_without_its_key_ends_all_ownership():
-    assert record_update(applied(None, thing({'replicas': 1})), thing({'containers': [{}]}), SCHEMA, U, NOW) == []
-
-
-def test_an_object_without_managers_gets_none_from_an_update():
-    assert record_update(thing({'replicas': 1}), thing({'replicas': 2}), SCHEMA, U, NOW) == []
-
-
 @pytest.mark.parametrize(
     ('live', 'config', 'merged'),
     [
@@ -250,54 +153,6 @@ def test_the_owner_of_a_part_of_what_has_become_atomic_owns_all_of_it():
     live['metadata']['managedFields'][0]['fieldsV1'] = {'f:spec': {'f:selector': {'f:matchLabels': {'f:a': {}}}}}
     (conflict,) = apply(live, thing({'selector': {'matchLabels': {'b': '1'}}}), SCHEMA, B, NOW).conflicts
     assert conflict.path == ('f:spec', 'f:selector')
-
-
-def test_updaters_beyond_the_limit_are_merged_into_the_manager_ancient_changes():
-    live = applied(None, thing(finalizers=['f']))
-    for i in range(14):
-        new = thing({}, labels={f'l{j}': '' for j in range(i + 1)}, finalizers=['f'])
-        new['metadata']['managedFields'] = record_update(
-            live, new, SCHEMA, Manager(f'm{i}', 'Update', 'v1'), datetime(2026, 1, 1, 0, i, tzinfo=UTC)
-        )
-        live = new
-    names = [e['manager'] for e in live['metadata']['managedFields'] if e['operation'] == 'Update']
-    assert len(names) == fields.UPDATE_MANAGERS_MAX
-    assert fields.ANCIENT in names
-    assert 'm13' in names
-    assert owner_paths(live, fields.ANCIENT) >= {'.metadata.labels.l0', '.metadata.labels.l3'}
-
-
-def written(live, managed, **spec):
-    """`live` after a plain update that also sends these managedFields."""
-    new = {**live, 'spec': {**live.get('spec', {}), **spec}, 'metadata': {**live['metadata'], 'managedFields': managed}}
-    new['metadata']['managedFields'] = record_update(live, new, SCHEMA, Manager('editor', 'Update', 'v1'), NOW)
-    return new
-
-
-def test_a_client_may_reassign_fields_to_another_manager_by_writing_managed_fields():
-    live = applied(None, thing({'replicas': 1}))
-    (entry,) = live['metadata']['managedFields']
-    moved = written(live, [{**entry, 'manager': 'new'}])
-    assert [e['manager'] for e in moved['metadata']['managedFields']] == ['new']
-    changed = written(live, [{**entry, 'manager': 'new'}], replicas=2)
-    assert [e['manager'] for e in changed['metadata']['managedFields']] == ['editor']
-
-
-@pytest.mark.parametrize(
-    'wrong',
-    [
-        {'operation': 'Delete'},
-        {'apiVersion': ''},
-        {'fieldsType': 'FieldsV2'},
-        {'fieldsV1': {'x:spec': {}}},
-        {'fieldsV1': {'f:spec': {'k:{': {}}}},
-        {'fieldsV1': {'f:spec': 1}},
-    ],
-)
-def test_unreadable_managed_fields_change_nothing(wrong):
-    live = applied(None, thing({'replicas': 1}))
-    (entry,) = live['metadata']['managedFields']
-    assert written(live, [{**entry, 'manager': 'new', **wrong}])['metadata']['managedFields'] == [entry]
 
 
 def test_server_side_apply_keeps_kubectls_last_applied_annotation_current():
@@ -353,69 +208,3 @@ def test_forced_applies_leave_exactly_what_the_managers_last_asked_for(steps):
     asked = {p for spec in last.values() for p in fieldsets.leaves({'spec': spec}, SCHEMA)}
     items = {p for p in got if p[-1].startswith('k:')}
     assert {p for p in got if got[p] not in ({}, [], None)} | items <= asked
-
-
-@given(st.dictionaries(st.sampled_from('abc'), st.dictionaries(st.sampled_from('xyz'), st.just({}))))
-def test_field_sets_survive_encoding(tree):
-    paths = {(f'f:{a}', f'f:{b}') for a, inner in tree.items() for b in inner} | {(f'f:{a}',) for a in tree}
-    assert fieldsets.decode(fieldsets.encode(paths)) == paths
-
-
-_item = st.fixed_dictionaries(
-    {'name': st.sampled_from('ab')},
-    optional={'image': st.just('x'), 'args': st.just([]), 'ports': st.lists(st.just({'port': 1}), max_size=1)},
-)
-_labels = st.dictionaries(st.sampled_from('zya'), st.text(max_size=1))
-_some_meta = {'labels': _labels, 'finalizers': st.lists(st.sampled_from('ba'))}
-_some_spec = {
-    'replicas': st.integers(),
-    'selector': st.just({'matchLabels': {'a': '1'}}),
-    'containers': st.lists(_item, max_size=3),
-    'other': st.sampled_from([None, 1, [], {}, [{}], {'x': []}]),
-}
-_things = st.fixed_dictionaries(
-    {},
-    optional={
-        'metadata': st.fixed_dictionaries({}, optional=_some_meta),
-        'spec': st.fixed_dictionaries({}, optional=_some_spec),
-    },
-)
-
-
-@given(_things)
-def test_the_field_set_of_a_configuration_has_its_leaves_but_not_its_declared_objects(obj):
-    containers = obj.get('spec', {}).get('containers', [])
-    described = fieldsets.describe(obj, SCHEMA)
-    assert not obj.get('spec') or not fieldsets.contains(described, ('f:spec',))
-    if len({c['name'] for c in containers}) == len(containers):
-        assert all(fieldsets.contains(described, path) for path in fieldsets.leaves(obj, SCHEMA))
-
-
-@given(_things, _things, st.sampled_from([U, Manager('other', 'Update', 'v1')]))
-def test_an_update_leaves_every_field_with_its_last_writer(old, new, who):
-    old, new = ({**o, 'metadata': {**o.get('metadata', {}), 'generateName': 'x'}} for o in (old, new))
-    live = {**old, 'metadata': {**old['metadata'], 'managedFields': record_update(None, old, SCHEMA, U, NOW)}}
-    owned = {o.manager: o.paths for o in fields.read_managed(record_update(live, new, SCHEMA, who, LATER))}
-    assert owned.get(who, set()) >= fieldsets.diff(old, new, SCHEMA)[0]
-    everything = fieldsets.diff({'metadata': {}}, new, SCHEMA)[0]
-    assert set().union(*owned.values()) == everything
-    assert sum(map(len, owned.values())) == len(everything)
-
-
-_paths = st.sets(st.lists(st.sampled_from(['f:a', 'f:b']), min_size=1, max_size=3).map(tuple))
-
-
-@given(_paths, _paths)
-def test_trees_unite_and_subtract_as_their_sets_do(ours, theirs):
-    left, right = fieldsets.encode(ours) or None, fieldsets.encode(theirs) or None
-    for tree, paths in (
-        (fieldsets.union(left, right), ours | theirs),
-        (fieldsets.subtract(left, right), ours - theirs),
-    ):
-        assert orjson.dumps(tree) == orjson.dumps(fieldsets.encode(paths) or None)
-        assert (tree is left) == (paths == ours)
-    assert (fieldsets.decode(left), fieldsets.decode(right)) == (ours, theirs)
-
-
-def test_a_change_from_1_to_true_counts_as_a_change_of_the_field():
-    assert changes({'a': {'b': 1, 'c': 1}}, {'a': {'b': True, 'c': 1}}, ANY) == ({'f:a': {'f:b': {}}}, None)
