@@ -1,4 +1,4 @@
-"""Objects that release 7e61afc stored, from manifests full of explicit zeros: nothing rolls out and no pod restarts."""
+"""Objects that earlier releases stored, from manifests full of explicit zeros. Nothing rolls out or restarts."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from kcore.env import Env
 from kcore.meta.gvk import DEPLOYMENTS
 from kctl.testing import Cluster
 
-FILES = Path(__file__).parent.parent / 'golden' / 'objects-7e61afc'
-STORED = orjson.loads(gzip.decompress((FILES / 'stored.json.gz').read_bytes()))
+FILES = Path(__file__).parent.parent / 'golden' / 'objects'
+STORED = {name: orjson.loads(gzip.decompress((FILES / f'{name}.json.gz').read_bytes())) for name in ('0.1.0', '0.2.0')}
 MANIFESTS = [m for m in yaml.safe_load((FILES / 'manifests.yaml').read_text()) if m['kind'] != 'Lease']
 KINDS = ('Pod', 'Deployment', 'ReplicaSet', 'StatefulSet', 'DaemonSet', 'ControllerRevision', 'Job')
 WORKLOADS = ('deployment/web', 'statefulset/db', 'daemonset/agent')
 
 
-async def upgrade(cluster: Cluster) -> None:
+async def upgrade(cluster: Cluster, release: str) -> None:
     cluster.manager.crash()
     cache = cluster._parts.api.server.cache
-    for key, value in STORED.items():
+    for key, value in STORED[release].items():
         if cache.peek(key) is None:
             await cache.create(key, value.encode())
     cluster.manager.restart()
@@ -52,12 +52,16 @@ async def now_running(cluster: Cluster) -> dict[str, tuple]:
 
 
 @pytest.mark.kubeling
-@pytest.mark.parametrize('keep', [False, True], ids=['one machine', 'several machines'])
-async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(keep):
+@pytest.mark.parametrize(
+    ('release', 'keep'),
+    [('0.1.0', False), ('0.2.0', False), ('0.2.0', True)],
+    ids=['0.1.0', '0.2.0 on one machine', '0.2.0 on several machines'],
+)
+async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(release, keep):
     async with Cluster(nodes=1, settings={'api': {'keep_stored_templates': keep}}) as cluster:
-        await upgrade(cluster)
+        await upgrade(cluster, release)
         before = await now_running(cluster)
-        stored = running(map(orjson.loads, STORED.values()))
+        stored = running(map(orjson.loads, STORED[release].values()))
         # This simulated node never ran the stored pods, so it has started their containers once.
         assert {name: facts[:2] for name, facts in before.items()} == {name: f[:2] for name, f in stored.items()}
         assert 'hostNetwork' not in (await cluster.get('pod/alone'))['spec']
@@ -87,11 +91,11 @@ async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(keep):
 @pytest.mark.kubeling
 async def test_an_earlier_api_server_still_finds_the_template_that_it_stored():
     async with Cluster(nodes=1) as cluster:
-        await upgrade(cluster)
+        await upgrade(cluster, '0.2.0')
         await cluster.patch('deployment/web', {'spec': {'replicas': 2}})
         key = '/registry/apps/deployments/default/web'
         stored = await cluster._parts.api.server.cache.storage._inner.get(key)
-        assert orjson.loads(stored.value)['spec']['template'] == orjson.loads(STORED[key])['spec']['template']
+        assert orjson.loads(stored.value)['spec']['template'] == orjson.loads(STORED['0.2.0'][key])['spec']['template']
 
 
 async def test_an_object_that_has_no_normal_form_is_served_as_it_is_stored():
