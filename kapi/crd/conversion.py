@@ -16,7 +16,6 @@ import orjson
 from kapi.errors import InternalError
 from kapi.registry.encoding import unstored
 from kapi.schemas.structural import Structural
-from kapi.storage.codec import encode
 from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
 
@@ -100,7 +99,7 @@ class VersionView:
     def _keep(self, entry: Entry, obj: Obj) -> Entry:
         same = entry.rv and obj is entry.obj
         made = (
-            entry if same else Entry(entry.key, encode(obj) if entry.rv else unstored(obj, 'resourceVersion'), entry.rv)
+            entry if same else Entry(entry.key, unstored(obj, 'selfLink' if entry.rv else 'resourceVersion'), entry.rv)
         )
         entry.keep_served(self, made)
         if made is not entry:

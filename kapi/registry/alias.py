@@ -6,8 +6,8 @@ on its way in and out. The converted bytes of an entry are made once and shared 
 
 from __future__ import annotations
 
+from kapi.registry.encoding import unstored
 from kapi.registry.kind import Kind
-from kapi.storage.codec import encode
 from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
 
@@ -35,6 +35,12 @@ def served_entry(kind: Kind, entry: Entry) -> Entry:
     version = kind.resource.api_version
     served = entry.served_as(version)
     if served is None:
-        served = Entry(entry.key, encode(alias.to_served(entry.obj if entry.rv else entry.decoded)), entry.rv)
+        served = Entry(
+            entry.key,
+            unstored(
+                alias.to_served(entry.obj if entry.rv else entry.decoded), 'selfLink' if entry.rv else 'resourceVersion'
+            ),
+            entry.rv,
+        )
         entry.keep_served(version, served)
     return served

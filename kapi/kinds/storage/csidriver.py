@@ -14,6 +14,7 @@ from kcore.meta.objects import Obj, get_path
 
 
 class CSIDriverStrategy(PlainStrategy):
+    rechecks_name = False
     unconditional_update = False
     returns_deleted_object = True
 

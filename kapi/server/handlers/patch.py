@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
 
 import orjson
@@ -18,9 +19,9 @@ from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation, WriteOptions, cannot_unmarshal, write_options
-from kapi.schemas import decode
+from kapi.schemas import decode, structural
 from kapi.schemas.decode import whole_numbers
-from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs, Schema
+from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs
 from kapi.server.bodies import read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
@@ -30,7 +31,6 @@ from kapi.server.respond import entry_reply
 from kcore.meta import patch as patches
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj, name_of
-from kcore.meta.schema import ANY
 from kcore.meta.typed import go_value, wrapped
 
 JSON_PATCH = 'application/json-patch+json'
@@ -39,7 +39,6 @@ STRATEGIC = 'application/strategic-merge-patch+json'
 APPLY = 'application/apply-patch+yaml'
 BUILT_IN = (JSON_PATCH, MERGE_PATCH, STRATEGIC, APPLY)
 _UNDECODED = 'error decoding patch: '
-_ANYTHING = Schema(ANY, '', '')
 
 
 async def patch(ctx: Context, kind: Kind) -> Reply:
@@ -166,7 +165,9 @@ def _fields(data: bytes, media: str) -> tuple[Obj, list[str]]:
         if _parsed(data, dict, 'map[string]interface {}', _UNDECODED if media == MERGE_PATCH else '') is not None:
             raise BadRequest(str(e)) from e
         return {}, []
-    return (orjson.loads(data), _ANYTHING.inspect(body).strict) if isinstance(body, Pairs) else (body, [])
+    if not isinstance(body, Pairs):
+        return body, []
+    return orjson.loads(data), list(islice(structural.unknown(None, body, ''), STRICT_ERRORS_MAX))
 
 
 def _parsed(data: bytes, form: type, go_type: str, prefix: str) -> Any:

@@ -106,3 +106,21 @@ async def test_an_update_drops_a_stated_manager_whose_version_the_kind_never_had
     path = await stored(api, 'deployments')
     patch = [{'op': 'replace', 'path': '/metadata/managedFields/0/apiVersion', 'value': version}]
     assert ('managedFields' in (await api.patch(path, patch, 'json-patch')).json['metadata']) == kept
+
+
+@pytest.mark.parametrize('kind', ['merge-patch', 'strategic-merge-patch'])
+async def test_a_patch_with_a_repeated_key_gets_a_warning_or_a_strict_refusal(api, kind):
+    path, patch = await stored(api, 'configmaps'), b'{"data":{"a":"1","a":"2"}}'
+    assert (await api.patch(path, patch, kind)).headers['Warning'] == '299 - "duplicate field \\"data.a\\""'
+    assert (await api.patch(f'{path}?fieldValidation=Strict', patch, kind)).status == 422
+
+
+@pytest.mark.parametrize('plural', ['csidrivers', 'csistoragecapacities'])
+async def test_an_update_of_these_kinds_does_not_check_the_name_prefix_again(api, plural):
+    assert (await api.patch(await stored(api, plural), {'metadata': {'generateName': 'a:b'}})).status == 200
+
+
+async def test_a_dry_run_through_a_view_shows_the_link_that_was_sent(api):
+    path = (await stored(api, 'horizontalpodautoscalers')).replace('/v2/', '/v1/')
+    answer = await api.patch(f'{path}?dryRun=All', {'metadata': {'selfLink': 'a'}})
+    assert answer.json['metadata']['selfLink'] == 'a'
