@@ -38,7 +38,13 @@ IMMEDIATE = (
 @click.option('--grace-period', type=int, default=-1, help='Seconds; 0 only with --force.')
 @click.option('--now', is_flag=True, help='Same as --grace-period=1.')
 @click.option('--force', is_flag=True, help='With --grace-period=0: do not wait for the node to confirm.')
-@click.option('--cascade', cls=flags.Option, alone='background', default='background', help=', '.join(PROPAGATION))
+@click.option(
+    '--cascade',
+    cls=flags.Option,
+    alone='background',
+    default='background',
+    help='How dependents are deleted: background, foreground or orphan.',
+)
 @click.option('--wait/--no-wait', default=True, help='Wait until the objects are gone.')
 @click.option('--timeout', default='0s', help='Give up waiting after this long; 0 waits for ever.')
 @click.option('--ignore-not-found', is_flag=True, help='A missing object is no error.')

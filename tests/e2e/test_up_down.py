@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
+import shutil
 import socket
 import sys
 from collections.abc import Callable
@@ -69,6 +70,17 @@ def test_a_small_cluster_of_one_store_and_one_node_comes_up(new_cluster: Callabl
     agent = psutil.Process(json.loads((cluster.data / 'run' / 'node-1.pid').read_text())['pid'])
     assert agent.memory_info().rss < AGENT_RSS_BYTES_MAX
     assert agent.children() == []
+
+
+@pytest.mark.needs('minutes')
+def test_restart_replaces_the_processes_and_a_copy_of_the_kubeconfig_finds_the_cluster(new_cluster, tmp_path):
+    cluster = new_cluster()
+    cluster.up('--stores', '1', '--nodes', '1')
+    before = set(cluster.processes())
+    cluster.kctl('cluster', 'restart', '--data-dir', str(cluster.data), '--nodes', '2')
+    assert (len(cluster.get('nodes')['items']), before & set(cluster.processes())) == (2, set())
+    copy = shutil.copy(cluster.data / 'kubeconfig', tmp_path / 'copy')
+    assert f'logs are in {cluster.data}' in cluster.kctl(f'--kubeconfig={copy}', 'cluster', 'status').stdout
 
 
 @pytest.mark.needs('minutes')
