@@ -20,7 +20,7 @@ from kcore.meta.gvk import BadNameError
 from kctl.errors import CliError, Failures, Refused, Unreachable
 from kctl.verbs.lib.flags import for_click
 from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
-from kctl.verbs.lib.suggestions import Commands, habit
+from kctl.verbs.lib.suggestions import Commands, with_advice
 
 VERBS = {
     'agent': 'kctl.verbs.agent:command',
@@ -119,15 +119,15 @@ def main(args: Sequence[str] | None = None) -> int:
         return 0
     except click.UsageError as e:
         name = e.ctx.command_path if e.ctx is not None else 'kctl'
-        return _fail(f"error: {e.format_message()}\nSee '{name} --help' for usage.")
+        return _fail(f"error: {with_advice(e.format_message(), words)}\nSee '{name} --help' for usage.")
     except click.ClickException as e:
         return _fail(f'error: {e.format_message()}')
     except (CliError, BadNameError) as e:
-        return _fail(f'error: {e}\n{habit(words)}')
+        return _fail(with_advice(f'error: {e}', words))
     except Refused as e:
         return _fail(e.text())
     except (Unreachable, Failures) as e:
-        return _fail(f'{e}\n{habit(words)}')
+        return _fail(with_advice(str(e), words))
     except (KeyboardInterrupt, click.Abort):
         return 130
     except BrokenPipeError:

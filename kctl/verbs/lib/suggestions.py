@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Iterator, Sequence
 
 import click
@@ -25,11 +26,15 @@ _LIST = '`kctl cluster list` shows the clusters that run.'
 _KUBECONFIG = '`kctl cluster kubeconfig` prints the kubeconfig, and `--merge` adds it to your own.'
 _LOGS = "The components' logs are files; `kctl cluster status` names their directory."
 _NODES = '`kctl get nodes` lists the nodes, and `kctl cluster restart --nodes N` changes their number.'
+_NAMING = 'A cluster is chosen by its `--data-dir`; `kctl cluster list` shows those that run.'
 _IMAGES = '`kctl image ls` lists the images on the nodes, and `kctl image load` adds one.'
 HABITS = {
     'addons': 'DNS, ingress, load balancers, storage and metrics are built in; see docs/addons.md.',
+    'cluster create': _NAMING,
+    'cluster delete': _NAMING,
     'cluster info': '`kctl cluster status` shows the components, and `kctl cluster-info` the API server.',
     'cluster logs': _LOGS,
+    'create cluster': '`kctl cluster up` creates a cluster.',
     'crictl': _IMAGES,
     'ctr': _IMAGES,
     'delete cluster': '`kctl cluster delete` deletes a Kubeling cluster.',
@@ -63,7 +68,7 @@ class Commands(click.Group):
         if ctx.resilient_parsing or word.startswith('-') or self.get_command(ctx, word):
             return super().resolve_command(ctx, args)
         path = ctx.command_path.split()[1:]
-        advice = habit([*path, *args])
+        advice = _habit([*path, *args])
         if not advice and (meant := self._meant(ctx, path, word)):
             advice = f'Did you mean {" or ".join(f"`kctl {command}`" for command in meant)}?'
         raise click.UsageError(f'No such command {word!r}. {advice}'.rstrip(), ctx)
@@ -90,6 +95,13 @@ def _subcommands(root: click.Group, ctx: click.Context) -> Iterator[tuple[str, s
             yield from ((name, below) for below in group.list_commands(ctx))
 
 
-def habit(words: Sequence[str]) -> str:
+def _habit(words: Sequence[str]) -> str:
     """The advice for a command line of another tool; empty if there is none."""
     return HABITS.get(' '.join(words[:2])) or HABITS.get(' '.join(words[:1]), '')
+
+
+def with_advice(error: str, words: Sequence[str]) -> str:
+    """An error, and the advice for its command line unless the error already names the same command."""
+    advice = _habit(words)
+    named = re.search('`.*?`', advice)
+    return error if (named[0] if named else advice) in error else f'{error}\n{advice}'

@@ -31,6 +31,7 @@ def said(capfd, monkeypatch):
         ('token rm a', ['token delete']), ('cluster stauts', ['cluster status']), ('aply', ['apply']),
         ('get clusters', ['cluster list']), ('delete cluster', ['cluster delete']), ('etcd-snapshot save', ['backup']),
         ('cluster state', ['cluster status']), ('cluster replay', []), ('cluster skill', []), ('store delete', []),
+        ('create cluster --name a', ['cluster up']), ('cluster delete a', ['cluster list']),
         ('restored', ['store']), ('select', []), ('rollout redo', []),
     ],
 )  # fmt: skip
