@@ -22,6 +22,8 @@ pytest_plugins = ['tests.support.garbage', 'tests.support.selection']
 WHOLE_ROOMS = ('tests/conformance/', 'tests/bench/', 'tests/testing/')
 WHOLE_FIXTURES = frozenset({'_kubeling_runner', 'shared_cluster', 'authority', 'pki', 'stores', 'config_of[kapi]'})
 """A test that uses one of these fixtures (certificates, or members of a store) runs whole servers."""
+ONE_WORKER = ('tests/containers/', 'tests/conformance/node/')
+"""The tests of each of these folders share one fixture."""
 LONGEST = ('tests/e2e/test_machines.py', 'tests/bench/', 'tests/storage/', 'tests/testing/', 'tests/ui/')
 """The slowest tests. They start early, so that no worker runs one of them alone at the end."""
 
@@ -53,7 +55,7 @@ class _ByFixtures(LoadScopeScheduling):
     def _split_scope(self, nodeid: str) -> str:
         if nodeid.startswith('tests/sim/'):
             return nodeid
-        return 'containers' if nodeid.startswith('tests/containers/') else nodeid.partition('::')[0]
+        return next(filter(nodeid.startswith, ONE_WORKER), nodeid.partition('::')[0])
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadScopeScheduling:

@@ -1,7 +1,7 @@
 """Many conformance tests in the time of the slowest: scenarios that run at once on one cluster.
 
-A scenario is a coroutine that mostly waits for pods. All selected scenarios of a module run when the first is asked
-for; a test then looks at how its own went.
+A scenario is a coroutine that mostly waits for pods. All selected scenarios of a module or package run when the first
+is asked for; a test then looks at how its own went.
 """
 
 from __future__ import annotations
@@ -25,11 +25,13 @@ AT_ONCE = 20
 
 
 def selected(request: pytest.FixtureRequest) -> list[pytest.Function]:
-    """The tests of the module that use the requested fixture and that this run neither leaves out nor skips."""
+    """The tests in the requested fixture's scope that use it and that this run neither leaves out nor skips."""
     return [
         item
         for item in request.session.items
-        if item.path == request.path and request.fixturename in item.fixturenames and all(map(is_met, needs_of(item)))
+        if request.node in item.listchain()
+        and request.fixturename in item.fixturenames
+        and all(map(is_met, needs_of(item)))
     ]
 
 
@@ -50,7 +52,7 @@ def judge(end: object) -> None:
 
 
 def together(body: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Makes a test a scenario. It may take its parameters, `world` and `tmp_path`; its module needs `run_together`."""
+    """Makes a test a scenario. It may take its parameters, `world` and `tmp_path`; `ends` must call `run_together`."""
 
     @functools.wraps(body)
     def test(request: pytest.FixtureRequest, ends: Ends, **_: object) -> None:
@@ -62,7 +64,7 @@ def together(body: Callable[..., Awaitable[None]]) -> Callable[..., None]:
 
 
 def run_together(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
-    """Run the module's scenarios, for its fixture `ends`. Each test gets a namespace of its own."""
+    """Run the scenarios in the scope of the fixture `ends`. Each test gets a namespace of its own."""
 
     async def run(item: pytest.Function) -> None:
         body = inspect.unwrap(item.function)
