@@ -67,6 +67,11 @@ class CustomStrategy(Strategy):
         if not all(equal(new.get(k), old.get(k)) for k in new.keys() | old.keys() if k not in ignored):
             meta['generation'] = int(old['metadata'].get('generation') or 0) + 1
 
+    def prepare_status(self, new: Obj, old: Obj) -> None:
+        """Upstream spares an applied null as unchanged, because it also reads a missing status as nil."""
+        if new.get('status') is None and 'status' not in old:
+            new.pop('status', None)
+
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         before = MISSING if old is None else old
         broken = [*_name(new['metadata'])] if old is None else []

@@ -158,7 +158,8 @@ def _warning(message: str) -> str:
 
 async def finish(ctx: Context, reply: Reply) -> Answer:
     """The HTTP response, compressed off the loop when it is large and the client takes gzip."""
-    if type(ctx.raw.protocol) is Exchange and reply.rv > ctx.server.cache.revision:
+    protocol: object = ctx.raw.protocol
+    if type(protocol) is Exchange and reply.rv > ctx.server.cache.revision:
         await _after_watchers(ctx, reply.rv)
     if isinstance(reply.body, Parts):
         return await _send(ctx, reply, reply.body, zipped=_takes_gzip(ctx))

@@ -133,6 +133,7 @@ def the_status_and_the_scale(api: Session) -> None:
     root = fields(spec={PRESERVE: True}, status={**fields(k={**INT, 'minimum': 1}), PRESERVE: True})
     api.define(definition('Scaled', root, subresources={'status': {}, 'scale': scale}))
     stored = api.given(instance('Scaled', spec={'n': 1}))
+    api.patch(stored, instance('Scaled', status=None), 'apply', 'status', fieldManager='a', dryRun='All')
     meta = {'finalizers': ['a.b/c'], 'annotations': {'a': 'b'}, 'labels': {'a': 'b'}}
     api.patch(stored, {'metadata': meta, 'spec': {'n': 2}, 'status': {'n': 1}}, sub='status')
     for value in (-1, 2**31, 'a', 1.5, 0):

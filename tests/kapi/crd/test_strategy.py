@@ -172,3 +172,11 @@ async def test_a_patch_of_a_scale_ignores_the_uid_and_a_dry_run_shows_the_versio
         f'{custom.path}?dryRun=All', custom.obj(metadata={'name': 'y', 'resourceVersion': '1'})
     )
     assert tried.json['metadata']['resourceVersion'] == '1'
+
+
+async def test_an_applied_null_status_is_no_change_of_an_object_without_one(custom, crd_tools):
+    root = {'type': 'object', 'properties': {'status': {'type': 'object'}}}
+    await custom.declare(crd_tools.definition(root=root, subresources={'status': {}}))
+    await custom.create()
+    applied = await custom.api.patch(f'{custom.path}/x/status?fieldManager=a', custom.obj(status=None), 'apply-patch')
+    assert (applied.status, 'status' in applied.json) == (200, False)
