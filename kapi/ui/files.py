@@ -14,7 +14,7 @@ from pathlib import Path
 import orjson
 from aiohttp import web
 
-from kcore.logql.levels import RULE
+from kcore.logql.fields import RULE
 
 ROOT = Path(__file__).with_name('static')
 LEVELS = ROOT / 'levels.js'

@@ -12,7 +12,7 @@ from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.usage.figures import Unreachable
 from kcore.contracts.peers import Group
-from kcore.logql.levels import plain
+from kcore.logql.fields import plain
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, name_of, namespace_of, spec_of
 

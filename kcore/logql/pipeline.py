@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from kcore.logql.fields import ERROR
-from kcore.logql.levels import plain
+from kcore.logql.fields import ERROR, plain
 from kcore.logql.model import Labels, QueryError
 from kcore.logql.values import regex
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kcore.logql.levels import level
+from kcore.logql.fields import level
 from kcore.logql.metrics import evaluate, ranges
 from kcore.logql.model import QueryError, pod_label_name
 from kcore.logql.parser import parse, parse_logs

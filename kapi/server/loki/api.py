@@ -19,7 +19,6 @@ from kapi.server.loki.nodes import Nodes, as_streams, with_warnings
 from kapi.server.loki.samples import samples
 from kapi.server.loki.tail import Tail
 from kcore.logql import fields
-from kcore.logql.levels import plain
 from kcore.logql.metrics import ranges
 from kcore.logql.model import API, LEVEL, Labels, QueryError, Search, nanoseconds
 from kcore.logql.parser import parse, parse_logs
@@ -118,7 +117,7 @@ class _Request:
         entries, _ = await self._nodes(parse_logs(search.query)).lines(search)
         found: dict[str, dict[str, str]] = defaultdict(dict)
         for _time, line, labels in entries:
-            text = plain(line.encode())
+            text = fields.plain(line.encode())
             parser, extract = ('json', fields.json) if text.startswith(b'{') else ('logfmt', fields.logfmt)
             for name, value in extract(text).items():
                 found[name][value] = parser

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 
-from kcore.logql.levels import level, plain
+from kcore.logql.fields import level, plain
 from kcore.logql.model import LEVEL, TIME_MAX, Grant, Labels
 from kcore.logql.pipeline import LineFilter, LogQuery
 from kcore.logql.values import regex

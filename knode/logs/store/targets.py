@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 
 import orjson
 
-from kcore.logql.levels import level
+from kcore.logql.fields import level
 from kcore.logql.model import OWN_LABELS
 from knode.logs.store.records import time_of
 from knode.logs.store.store import Stream

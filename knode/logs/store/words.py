@@ -11,7 +11,7 @@ import io
 import re
 from collections.abc import Callable, Iterable
 
-from kcore.logql.levels import plain
+from kcore.logql.fields import plain
 from kcore.logql.pipeline import LineFilter
 
 _SEPARATORS = b' \t,/'

@@ -23,7 +23,7 @@ export const LEVELS = [
   ['bad', 'Errors'],
 ];
 
-/** The level of a plain line, as the log store detects it (kcore/logql/levels.py). */
+/** The level of a plain line, as the log store detects it (kcore/logql/fields.py). */
 export function levelOf(text) {
   const head = text.slice(0, RULE.fieldChars).toLowerCase();
   const field = PATTERNS.map((pattern) => head.match(pattern)).find(Boolean);
