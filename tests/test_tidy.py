@@ -130,7 +130,7 @@ def layer_breaks(m: Module) -> Iterator[str]:
 
 
 def old_paths(m: Module) -> Iterator[str]:
-    """A released path would hide an arrow from the other rules."""
+    """Find imports by a released module path, which would hide an arrow from the other rules."""
     return (f'{m.name} imports {target}, which has moved' for target in imports(m) if target in MOVED)
 
 

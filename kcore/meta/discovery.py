@@ -46,7 +46,7 @@ class Version:
     known: tuple[Known, ...] | None = None
     """None if the document does not list the resources. The answer at `path` does, and `resources` reads it."""
     stale: bool = False
-    """The server that serves it has not answered."""
+    """Whether the server behind this version has not answered."""
 
     @property
     def api_version(self) -> str:

@@ -56,7 +56,7 @@ class _Search:
             raise PathError(why)
 
     def follow(self, steps: Iterable[_Step], start: Any) -> list[Any]:
-        """The results of a union come in the order of its members."""
+        """Apply the steps to a value. The results of a union come in the order of its members."""
         values = [start]
         for union in steps:
             before, values = values, []
@@ -73,7 +73,7 @@ _Step = tuple[_Select, ...]
 
 class Path:
     def __init__(self, text: str) -> None:
-        """Raises PathError."""
+        """Parse a path. Raises PathError."""
         self._steps = _steps(text)
 
     def find(self, value: Any, *, tolerant: bool = False, visits_max: float = math.inf) -> list[Any]:
@@ -115,7 +115,7 @@ def _steps(text: str) -> list[_Step]:
 
 
 def _member(text: str) -> _Select:
-    """One of the parts between brackets."""
+    """Parse one of the comma-separated parts between brackets."""
     if text == '*':
         return _all_items
     if re.fullmatch(QUOTED, text):
@@ -152,7 +152,7 @@ def _fields(names: list[str], value: Any, search: _Search) -> list[Any]:
 
 
 def _quoted(whole: str, names: list[str], value: Any, search: _Search) -> list[Any]:
-    """Dots in quotes separate names too. A tolerant search also tries the whole text as one name."""
+    """Look up a quoted name, in which dots separate names too. A tolerant search also tries the whole text."""
     return _fields(names, value, search) or (_fields([whole], value, search) if search.tolerant else [])
 
 
@@ -186,7 +186,7 @@ def _slice(part: slice, value: Any, search: _Search) -> list[Any]:
 
 
 def _filter(text: str) -> _Select:
-    """A filter ends at its first parenthesis outside quotes, so filters cannot be nested."""
+    """Parse a filter. It ends at its first parenthesis outside quotes, so filters cannot be nested."""
     found = _COMPARISON.fullmatch(text)
     if found and found[2] not in _OPERATORS:
         raise PathError(f'unrecognized filter operator {found[2]}')
@@ -215,7 +215,7 @@ def _filter(text: str) -> _Select:
 
 
 def _operand(text: str) -> list[_Step]:
-    """A path, or the step that gives a constant. A word without quotes counts as text."""
+    """Parse a filter's operand: a path or a constant. A word without quotes counts as text."""
     constant: Any
     if text.startswith(('@', '$', '.', '[')):
         return _steps(text)

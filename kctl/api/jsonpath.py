@@ -71,7 +71,7 @@ def _path(text: str) -> Path:
 
 
 def _template(text: str) -> list[Loop | Path | str]:
-    """The end of the template also ends its open ranges."""
+    """Parse a template. Its end also ends its open ranges."""
     bodies: list[list[Loop | Path | str]] = [[]]
     at = count = 0
     while at < len(text):

@@ -113,7 +113,7 @@ class Layout:
 
     @property
     def command(self) -> str:
-        """The `kctl` command that starts it."""
+        """The `kctl` command that starts this cluster."""
         return 'cluster up'
 
     @property

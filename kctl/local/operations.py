@@ -17,7 +17,7 @@ from kctl.local.progress import Progress
 
 
 class Operations(Protocol):
-    """Each method raises ClusterError if it cannot be done in this data directory."""
+    """The commands that depend on the kind of data directory. Each raises ClusterError if it cannot be done there."""
 
     def show_status(self) -> None: ...
 

@@ -60,7 +60,7 @@ class Supervisor:
     env: Env
     report: Report
     upkeep: Upkeep
-    """It looks every UPKEEP_S, and when a file of the data directory is deleted."""
+    """The upkeep, which runs every UPKEEP_S and when a file of the data directory is deleted."""
     ties: dict[int, Callable[[], str]] = field(default_factory=dict)
     """Descriptors that become readable once; the function then returns why the cluster must end, if it must."""
     kept: tuple[int, ...] = ()

@@ -19,7 +19,7 @@ Report = Callable[[str, str, str], None]
 
 
 class Upkeep(ABC):
-    """The directory may be moved or deleted while the cluster runs. A machine has `kctl.machines.upkeep`."""
+    """Watches a data directory, which may be moved or deleted. A machine has `kctl.machines.upkeep`."""
 
     def __init__(self, layout: Layout, env: Env) -> None:
         self._layout, self._env = layout, env

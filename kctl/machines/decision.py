@@ -24,7 +24,7 @@ class Heard:
     """What the cluster's servers have answered at this start."""
 
     server: tuple[str, int] | None = None
-    """The address of one that has answered."""
+    """The address of a server that has answered."""
     changes_sides: bool = False
     """The command line tells this server to join a cluster that has split from its own."""
 
@@ -34,7 +34,7 @@ class NoLayout:
     """The directory has no cluster.json."""
 
     layout: Layout
-    """It names the directory, and has the default settings."""
+    """A layout with the directory's path and the default settings."""
     obstacle: str = ''
     """Why no new cluster may be made here; empty if one may."""
     was_machine: bool = False
@@ -54,11 +54,11 @@ class Machine:
 
     layout: MachineLayout
     retired: str = ''
-    """Why it no longer belongs to its cluster; empty if it does."""
+    """Why the machine no longer belongs to its cluster; empty if it does."""
     uncertified_on: date | None = None
     """Today's date, if it is an agent whose certificates are missing or have expired."""
     heard: Heard | None = None
-    """None until the servers have been asked."""
+    """What the servers have answered; None until they have been asked."""
 
 
 Found = NoLayout | LocalCluster | Machine

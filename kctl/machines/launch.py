@@ -96,7 +96,7 @@ def require_stopped(data: Path, env: Env) -> None:
 
 
 def _look(data: Path, env: Env, heard: Heard | None) -> Found:
-    """Raises ClusterError if cluster.json is damaged."""
+    """Find out what the data directory holds. Raises ClusterError if cluster.json is damaged."""
     match Layout.load(data, env):
         case MachineLayout() as layout:
             certified = layout.is_server or credentials(layout, env).good()

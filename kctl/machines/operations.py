@@ -59,7 +59,7 @@ async def _show(layout: MachineLayout, env: Env) -> None:
 
 
 async def _kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:
-    """who: a leader, a component of this machine, or SERVER/COMPONENT. Raises ClusterError."""
+    """Signal a leader, a component of this machine, or SERVER/COMPONENT. Raises ClusterError."""
     machine, component = await _target(layout, who, env)
     if machine == layout.machine:
         return f'{machine}/{await status.kill_component(layout, component, signal, env)}'
@@ -89,7 +89,7 @@ async def _target(layout: MachineLayout, who: str, env: Env) -> tuple[str, str]:
 
 
 async def _replace_member(layout: MachineLayout, who: str, env: Env) -> str:
-    """Raises ClusterError."""
+    """Replace this machine's damaged store member. Raises ClusterError."""
     if who not in ('store-1', layout.machine) or not layout.stores:
         raise ClusterError('run `kctl cluster replace store-1` on the server whose store member is damaged.')
     if not clusters.of(layout, env):

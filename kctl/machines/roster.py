@@ -101,7 +101,7 @@ class Roster(BaseModel, extra='allow'):
 
     @staticmethod
     def of(layout: Layout, env: Env) -> Roster | None:
-        """A local cluster has none. Raises ClusterError."""
+        """The saved roster; None for a local cluster. Raises ClusterError."""
         return Roster.load(layout, env) if layout.has_peers else None
 
 

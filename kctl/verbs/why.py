@@ -42,7 +42,7 @@ def command(session: Session, **options: Any) -> None:
 
 
 def _one(session: Session, args: tuple[str, ...]) -> Obj | None:
-    """None if the argument is a type, and no pod has that name."""
+    """The explanation of one object; None if the argument is a type, and no pod has that name."""
     try:
         return ask(session, f'why{one_target(session, args).path}')
     except Refused as e:

@@ -44,7 +44,10 @@ class _Parsing(BaseException):
 
 
 def check(words: list[str], *, complete: bool) -> None:
-    """Raises Refused. A command in a sentence is not `complete`: it may have placeholders and lack arguments."""
+    """Check a command line, or raise Refused.
+
+    One in a sentence is not `complete`: it may have placeholders and gaps.
+    """
     program, *args = words
     match Path(program).name or program, args:
         case known, _ if any(known in names for names in FOREIGN.values()):

@@ -17,7 +17,7 @@ EXCERPTS = ("TYPES['flexVolume']", "{\n    ('apps', 'deployments')")
 
 @pytest.mark.needs('minutes')
 @pytest.mark.timeout(600)
-def test_the_examples_are_typed(tmp_path: Path) -> None:
+def test_the_python_examples_of_the_manual_pass_strict_type_checking(tmp_path: Path) -> None:
     """A block that begins with `# NAME.py` starts that file. Any other block continues the file before it."""
     for page in PAGES:
         if page.name == 'testing-your-operator.md':

@@ -44,7 +44,7 @@ async def test_the_examples_of_the_client_the_controller_and_the_fixture_run(clu
 
 
 @pytest.mark.whole
-async def test_the_example_of_the_store_counts(tmp_path: Path) -> None:
+async def test_the_documented_store_example_runs_and_counts(tmp_path: Path) -> None:
     stores = LocalStores(kubeling.store.Env.real(), tmp_path, 1)
     await stores.start(1)
     try:

@@ -105,9 +105,9 @@ def meant_data(ctx: click.Context, _: object, usual: Path) -> Path:
 _OR_KUBECONFIG = ", or else that of the kubeconfig's cluster"
 DATA_DIR = data_dir_option(_usual_data, _OR_KUBECONFIG, callback=meant_data)
 PLAIN_DATA_DIR = data_dir_option(_usual_data, _OR_KUBECONFIG)
-"""For commands that consult the kubeconfig themselves."""
+"""The option --data-dir for commands that consult the kubeconfig themselves."""
 NEW_DATA_DIR = data_dir_option(_usual_data)
-"""For commands that may create a cluster."""
+"""The option --data-dir for commands that may create a cluster."""
 ALSO = {'create': 'up', 'start': 'up', 'stop': 'down', 'ls': 'list', 'remove': 'delete', 'rm': 'delete'}
 """The names that kind, k3d and minikube have for our verbs."""
 

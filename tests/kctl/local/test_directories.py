@@ -256,7 +256,7 @@ def test_restart_stops_the_cluster_and_starts_it_with_its_file_and_new_options(k
     assert stops == [data]
 
 
-def test_restart_names_the_way_for_a_server(kctl, data):
+def test_restart_of_a_server_explains_what_to_do_instead(kctl, data):
     assert kctl('server').flags
     (data / 'kubeling.yaml').write_text('node-taint: []')
     assert 'and then `kctl server`' in kctl('cluster restart').err

@@ -47,7 +47,7 @@ def test_the_name_of_an_image_is_answered_with_the_pipe_that_loads_it(said, line
     assert advice in said(line)
 
 
-def test_every_group_gives_this_advice():
+def test_every_command_group_gives_advice_for_a_wrong_word():
     context = click.Context(cli)
     commands = [cli.get_command(context, name) for name in cli.list_commands(context)]
     assert [c.name for c in commands if isinstance(c, click.Group) and not isinstance(c, Commands)] == []
