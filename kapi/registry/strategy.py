@@ -20,6 +20,12 @@ Cause = Literal[
 ]  # fmt: skip
 
 
+RESET_FOR_STATUS = ('labels', 'annotations', 'finalizers', 'ownerReferences', 'deletionTimestamp', 'selfLink')
+"""A value for `Strategy.status_keeps`. Source: metav1.ResetObjectMetaForStatus."""
+STATUS_OWNS_NO_METADATA: Mapping[str, Obj] = MappingProxyType({'status': {'f:metadata': {}}})
+"""A value for `Strategy.unowned`."""
+
+
 @dataclass(frozen=True, slots=True)
 class Invalid:
     """One broken rule; `message` is upstream's text, for example `Required value: must specify a name`.

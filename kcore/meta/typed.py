@@ -56,7 +56,8 @@ def _fields(value: dict[str, Any], node: Node) -> list[str]:
     for key, item in value.items():
         child = node.child(key)
         if child is None:
-            if node.type == 'object' and not node.preserve_unknown:
+            is_open = node.preserve_unknown or (node.name and not node.fields)  # the latter: a Go struct without fields
+            if node.type == 'object' and not is_open:
                 errors.append(f'.{key}: field not declared in schema')
         elif (child.type != 'string' or type(item) is not str) and (below := _walk(item, child)):
             errors += [f'.{key}{error}' for error in below]

@@ -12,6 +12,7 @@ from kapi.kinds.field import Field, repeated
 from kapi.kinds.printing import AGE, UNSET, count_of
 from kapi.kinds.rules import check_conditions
 from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, name_of
@@ -21,7 +22,8 @@ VALUE_EXPRESSION_BYTES_MAX = 5 * 1024
 
 
 class ValidatingAdmissionPolicyStrategy(PolicyStrategy):
-    status_keeps = ('*',)
+    status_keeps = RESET_FOR_STATUS
+    unowned = STATUS_OWNS_NO_METADATA
 
     def check(self, obj: Field) -> None:
         expressions = Expressions(obj)

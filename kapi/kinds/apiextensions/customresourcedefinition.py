@@ -17,7 +17,7 @@ from kapi.kinds.base import BuiltinStrategy, ensure_spec
 from kapi.kinds.field import Field
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind, Status
-from kapi.registry.strategy import Invalid
+from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path, set_condition, spec_of, status_of
@@ -31,7 +31,9 @@ NO_SCHEMA_PRESERVE = (
 
 
 class CustomResourceDefinitionStrategy(BuiltinStrategy):
+    rechecks_name = False
     unconditional_update = False
+    unowned = STATUS_OWNS_NO_METADATA
     deletion_finalizers = (FINALIZER,)
 
     def default(self, obj: Obj) -> None:
@@ -61,9 +63,10 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         if stored and stored[0] not in known:
             status['storedVersions'] = [*known, *stored]
 
-    def prepare_status(self, new: Obj, old: Obj) -> None:
-        if not status_of(new).get('storedVersions'):
-            self.prepare(new, old)
+    def default_status(self, obj: Obj) -> None:
+        super().default_status(obj)
+        if not status_of(obj).get('storedVersions'):
+            self.prepare(obj, obj)
 
     def note_deletion(self, marked: Obj, now: datetime) -> None:
         marked['status'] = status_of(marked) | {'conditions': deepcopy(status_of(marked).get('conditions') or [])}
@@ -104,7 +107,8 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         if condition_is(obj.old, 'Established'):
             spec.immutable('scope')
             spec['names'].immutable('kind')
-            if has_bad_bundle(obj.value) and not has_bad_bundle(obj.old):
+            is_called = spec['conversion'].get('strategy') == 'Webhook'
+            if is_called and has_bad_bundle(obj.value) and not has_bad_bundle(obj.old):
                 why = 'unable to load root certificates: unable to parse bytes as PEM block'
                 spec['conversion']['webhookClientConfig']['caBundle'].invalid(why)
 

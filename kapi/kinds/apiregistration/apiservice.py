@@ -8,6 +8,7 @@ from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.strategy import STATUS_OWNS_NO_METADATA
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_condition, get_path
@@ -18,6 +19,7 @@ ALWAYS_AVAILABLE = 'Local APIServices are always available'
 class APIServiceStrategy(PlainStrategy):
     name_check = staticmethod(names.path_segment)
     unconditional_update = False
+    unowned = STATUS_OWNS_NO_METADATA
 
     def default(self, obj: Obj) -> None:
         service = get_path(obj, 'spec.service')

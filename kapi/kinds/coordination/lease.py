@@ -10,6 +10,7 @@ from kcore.meta import gvk
 
 
 class LeaseStrategy(PlainStrategy):
+    rechecks_name = False
     create_on_update = True
     unconditional_update = False
 

@@ -26,6 +26,7 @@ _VALUED = frozenset({'PriorityClass', 'VolumeAttributesClass'})
 
 
 class ResourceQuotaStrategy(PlainStrategy):
+    rechecks_name = False
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:

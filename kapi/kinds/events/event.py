@@ -33,6 +33,7 @@ class EventsV1Strategy(PlainStrategy):
     """The rules for writes through this group. They replace those of v1, and see the object in its stored form."""
 
     create_on_update = True
+    rechecks_name = False
 
     def check(self, obj: Field) -> None:
         check_event(obj, 'reportingController')

@@ -7,6 +7,7 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.strategy import RESET_FOR_STATUS
 from kcore.meta.gvk import Resource
 from kcore.meta.names import Complaints
 from kcore.meta.objects import spec_of
@@ -22,9 +23,10 @@ def _canonical(text: str) -> Complaints:
 
 
 class ServiceCidrStrategy(PlainStrategy):
+    rechecks_name = False
     status_on_create = True
     separates_status = False
-    status_keeps = ('*',)
+    status_keeps = RESET_FOR_STATUS
 
     def check_create(self, obj: Field) -> None:
         cidrs = obj['spec']['cidrs']

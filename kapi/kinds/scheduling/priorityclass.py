@@ -16,6 +16,8 @@ _RESERVED = "priority class names with 'system-' prefix are reserved for system 
 
 
 class PriorityClassStrategy(PlainStrategy):
+    rechecks_name = False
+
     def deletion_refusal(self, obj: Obj) -> str:
         is_system = obj['metadata']['name'] in SYSTEM_CLASSES
         return 'this is a system priority class and cannot be deleted' if is_system else ''

@@ -13,7 +13,6 @@ from kcore.meta.gvk import Resource
 
 
 class CSIStorageCapacityStrategy(PlainStrategy):
-    rechecks_name = False
     unconditional_update = False
 
     def check(self, obj: Field) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.compare import without
 from kapi.kinds.core.persistentvolume import check_volume_spec
@@ -9,6 +11,7 @@ from kapi.kinds.core.storage_sources import check_driver_name, default_storage_s
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, flag, text
 from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA, Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -20,7 +23,8 @@ _INLINE = 'in the context of inline volumes'
 class VolumeAttachmentStrategy(PlainStrategy):
     unconditional_update = False
     returns_deleted_object = True
-    status_keeps = ('*',)
+    status_keeps = RESET_FOR_STATUS
+    unowned = STATUS_OWNS_NO_METADATA
 
     def default(self, obj: Obj) -> None:
         if (inline := get_path(obj, 'spec.source.inlineVolumeSpec')) is not None:
@@ -44,6 +48,10 @@ class VolumeAttachmentStrategy(PlainStrategy):
 
     def check_update(self, obj: Field) -> None:
         obj.immutable('spec')
+
+    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
+        yield from self.validate(new, old)
+        yield from super().validate_status(new, old)
 
     def check_status(self, status: Field) -> None:
         status['attachmentMetadata'].max_bytes(256 * 1024)

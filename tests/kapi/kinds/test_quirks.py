@@ -115,9 +115,40 @@ async def test_a_patch_with_a_repeated_key_gets_a_warning_or_a_strict_refusal(ap
     assert (await api.patch(f'{path}?fieldValidation=Strict', patch, kind)).status == 422
 
 
-@pytest.mark.parametrize('plural', ['csidrivers', 'csistoragecapacities'])
+@pytest.mark.parametrize('plural', ['csidrivers', 'leases', 'priorityclasses', 'resourcequotas', 'servicecidrs'])
 async def test_an_update_of_these_kinds_does_not_check_the_name_prefix_again(api, plural):
     assert (await api.patch(await stored(api, plural), {'metadata': {'generateName': 'a:b'}})).status == 200
+
+
+@pytest.mark.parametrize('plural', ['servicecidrs', 'validatingadmissionpolicies', 'volumeattachments'])
+async def test_a_status_write_of_these_kinds_ignores_labels_but_not_the_uid(api, plural):
+    path = f'{await stored(api, plural)}/status'
+    assert 'labels' not in (await api.patch(path, {'metadata': {'labels': {'a': 'b'}}})).json['metadata']
+    assert fields_of(await api.patch(path, {'metadata': {'uid': 'other'}})) == {'metadata.uid'}
+
+
+@pytest.mark.parametrize(('plural', 'suffix'), [('csistoragecapacities', ''), ('volumeattachments', '/status')])
+async def test_these_writes_check_a_changed_name_prefix(api, plural, suffix):
+    refused = await api.patch(await stored(api, plural) + suffix, {'metadata': {'generateName': 'a:b'}})
+    assert fields_of(refused) == {'metadata.generateName'}
+
+
+async def test_a_definition_is_checked_and_owned_as_upstream_does_in_odd_writes(api):
+    version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': {'type': 'object'}}}
+    spec = {'group': 'b.io', 'scope': 'Cluster', 'names': {'plural': 'as', 'kind': 'A'}, 'versions': [version]}
+    named = {
+        'apiVersion': 'apiextensions.k8s.io/v1',
+        'kind': 'CustomResourceDefinition',
+        'metadata': {'name': 'as.b.io'},
+    }
+    path = await stored(api, 'customresourcedefinitions', **named, spec=spec)
+    written = await api.patch(
+        f'{path}/status', {'metadata': {'labels': {'a': 'b'}}, 'status': {'storedVersions': None}}
+    )
+    assert [entry for entry in written.json['metadata']['managedFields'] if 'subresource' in entry] == []
+    version['subresources'] = {'status': {'unknown': 1}}
+    applied = await api.patch(f'{path}?fieldManager=a&force=true', named | {'spec': spec}, 'apply-patch')
+    assert applied.json['spec']['versions'][0]['subresources'] == {'status': {}}
 
 
 async def test_a_dry_run_through_a_view_shows_the_link_that_was_sent(api):
