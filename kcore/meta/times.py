@@ -69,7 +69,7 @@ def duration_ns(text: str, units: Mapping[str, int] = UNITS) -> int:
             problem = f'unknown unit "{unit}"' if unit else 'missing unit'
             raise ValueError(f'time: {problem} in duration "{text}"')
         whole, fraction = whole.lstrip('0')[:20], fraction[:18]  # twenty digits overflow with every unit
-        total += int(f'0{whole}{fraction}') * units[unit] // 10 ** len(fraction)
+        total += int(f'0{whole}{fraction}') * units[unit] // int(10 ** len(fraction))
         if total >= 2**63 + negative:
             break
         if (at := part.end()) == len(text):
