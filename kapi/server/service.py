@@ -61,6 +61,7 @@ from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import Cache
 from kapi.ui import files as ui
 from kapi.usage.figures import Figures
+from kapi.usage.trends import Trends
 from kcore.env import Env
 
 
@@ -119,6 +120,7 @@ class ApiServer(Services):
         self.streams = 0
         self.faults = Faults(env.rng)
         self.figures = Figures(self.kubelets.summary, env.clock)
+        self.trends = Trends(self.figures, self.cache, env.clock)
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
         chosen = [name for name in addons.names() if config.addons and name not in config.disable_addons]
         self._addons = Addons(self.own.of_additions(), self.catalog, self.custom, chosen)
@@ -174,6 +176,7 @@ class ApiServer(Services):
         return {
             **({'fault rules': FaultRules(self.own, self.custom, self.faults).run} if injects else {}),
             **({'history': self.history.recorder.run} if self.history.enabled else {}),
+            **({'usage history': self.trends.run} if self.config.kubelet_client_cert else {}),
             'definitions': Definitions(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
             'trust': partial(trust.keep, self.own, self.config, self.env.disk),

@@ -30,6 +30,7 @@ from kapi.server.openapi import OpenApi
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
+from kapi.usage.trends import Trends
 from kcore.env import Env
 
 Check = Callable[[], Awaitable[str]]
@@ -77,6 +78,7 @@ class Services:
     # other servers
     kubelets: Kubelets
     figures: Figures
+    trends: Trends
     aggregator: Aggregator
     transport: Transport
 

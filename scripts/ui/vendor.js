@@ -9,8 +9,8 @@ import { buildSync } from 'esbuild';
 const HERE = fileURLToPath(new URL('.', import.meta.url));
 const TARGET = join(HERE, '../../kapi/ui/static/vendor');
 const ICONS = `ArrowDown, ArrowUp, Ban, BookOpen, Box, Braces, Check, Clock, Copy, Database, Download, Eye, FileCog,
-  Globe, HardDrive, Layers, LayoutDashboard, LogOut, Menu, Network, Plus, RotateCw, Scaling, ScrollText, Search,
-  Server, ShieldCheck, SunMoon, Trash2, Undo2, X`;
+  Globe, HardDrive, Layers, LayoutDashboard, LogOut, Menu, Network, Package, Plus, RotateCw, Scaling, ScrollText,
+  Search, Server, ShieldCheck, SunMoon, Trash2, Undo2, X`;
 const BUNDLES = {
   'preact.js': `
     import htm from 'htm';

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import base64
+import gzip
 import json
+import random
 import re
 from pathlib import Path
 from typing import Any
@@ -11,8 +14,10 @@ import pytest
 from playwright.sync_api import expect
 
 from kclient.kubeconfig import ClientConfig
+from kcore.logql.fields import level
 from kctl.api.http import Http
 from tests.e2e.conftest import LocalCluster
+from tests.support.waiting import until_sync
 from tests.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('chromium'), pytest.mark.timeout(300)]
@@ -24,6 +29,7 @@ VIEWS = {
     'topology': ('topology', 'does not exist'),
     'timeline': ('timeline', 'RolloutStarted'),
     'search': ('logs?q=checkout&labels=app=web&since=5m', 'ERROR checkout timed out'),
+    'helm': ('helm', 'No releases.'),
     'store': ('store', '3 of 3 members answer'),
     'access': ('access?q=pods', 'shop/dev'),
     'resources': ('resources?q=co', 'shop.example/v1'),
@@ -59,7 +65,7 @@ def test_every_view_is_accessible_and_fits(
         go(page, address)
         examine(name, text)
     button(page, 'Go to').click()
-    examine('palette', 'admissionregistration')
+    examine('palette', 'certificates.k8s.io')
     assert {name: found for name, found in problems.items() if found} == {}
 
 
@@ -78,6 +84,8 @@ def test_a_developer_repairs_a_crashing_pod(visit: Visit, api: Http, console: li
     expect(menu.get_by_role('link', name=re.compile('Nodes|Store$'))).to_have_count(0)
     page.get_by_role('searchbox').fill('crashloop')
     page.get_by_role('table', name='Pods').get_by_role('link', name='checkout-').click()
+    open_tab(page, 'Why')
+    expect(page.locator('.tab pre').last).to_contain_text('missing 1 required positional argument')
     open_tab(page, 'Logs')
     with page.expect_websocket(lambda socket: 'previous=true' in socket.url):
         button(page, 'Previous').click()
@@ -195,6 +203,91 @@ def test_markup_in_objects_is_shown_as_text(visit: Visit, link: str, api: Http, 
     refusal = page.evaluate('text => { try { document.body.innerHTML = text } catch (e) { return e.message } }', MARKUP)
     assert 'TrustedHTML' in refusal
     expected(console, 'TrustedHTML')
+
+
+def test_an_object_has_the_same_health_in_every_view(
+    visit: Visit, link: str, shop: LocalCluster, tmp_path: Path
+) -> None:
+    shop.kctl('create', '-n', 'health', '-f', str(Path(__file__).with_name('health.yaml')))
+    for name in ('first', 'second'):
+        shop.kctl('create', '-n', 'health', 'job', name, '--from=cronjob/nightly')
+    page = visit(f'{link}&namespace=health')
+    go(page, 'pods?q=unready+running&open=pods/health/unready')
+    expect(page.locator('main tbody .status.warn')).to_have_text('Running')
+    expect(page.locator('.drawer-head .status.warn')).to_have_text('NotReady')
+    broken = {'lost': 'Gateway nowhere does not exist', 'wrong-port': 'Service unready has no port 81'}
+    go(page, 'overview')
+    expect(page.locator('.entries li', has_text='Pod in health').locator('.status.warn')).to_have_text(['NotReady'])
+    for name, reason in broken.items():
+        expect(page.locator('.entries li', has_text=name).locator('.status.bad')).to_have_text(reason)
+    expect(page.locator('main h2')).to_contain_text(['Needs attention', 'CPU of all pods'])
+    page.screenshot(path=tmp_path / 'overview.png')
+    go(page, 'topology')
+    expect(page.locator('.vertex.warn')).to_have_text('Pod in healthunready')
+    for name, reason in broken.items():
+        expect(page.locator('.vertex.bad', has_text=name)).to_contain_text(reason)
+    expect(page.locator('.vertex', has_text='Job in')).to_have_text('CronJob in healthnightly')
+    expect(page.locator('.vertex', has_text='nightly').locator('.pods a')).to_have_count(2)
+    page.screenshot(path=tmp_path / 'topology.png')
+
+
+def test_a_new_graph_begins_with_the_samples_of_the_server(visit: Visit, link: str, api: Http) -> None:
+    until_sync(lambda: api.get('/apis/metrics.k8s.io/v1beta1/nodes', {'history': True})['samples'], within_s=120)
+    page = visit(link)
+    # The live figures are empty, so a value can only come from the history.
+    page.route(re.compile(r'metrics\.k8s\.io/(?!.*history)'), lambda route: route.fulfill(json={'items': []}))
+    go(page, 'nodes?open=nodes//node-1')
+    page.get_by_role('complementary').get_by_role('img', name=re.compile(r'Memory: [\d.]+ .iB of')).wait_for()
+
+
+def test_the_logs_tab_detects_the_levels_of_the_log_store(visit: Visit, link: str) -> None:
+    parts = [
+        '\x1b[31m', '\x1b(B', 'ERROR', 'warn', 'constructor', 'level=', '"level":', '"severity": "', '50', 'E0102 03:',
+        ' ', '[', ']', ':', '/', 'x' * 120,
+    ]  # fmt: skip
+    rng = random.Random(1)
+    lines = [''.join(rng.choices(parts, k=5)) for _ in range(2000)]
+    detect = "lines => import('./parts/lines.js').then(({levelOf, plain}) => lines.map(line => levelOf(plain(line))))"
+    page = visit(link)
+    go(page, 'overview')
+    assert page.evaluate(detect, lines) == [level(line.encode()) for line in lines]
+
+
+def test_helm_releases_are_listed_with_their_history_and_objects(
+    visit: Visit, link: str, api: Http, tmp_path: Path
+) -> None:
+    def store(name: str, revision: int, status: str, release: bytes) -> None:
+        labels = {'owner': 'helm', 'name': name, 'version': str(revision), 'status': status}
+        metadata = {'name': f'sh.helm.release.v1.{name}.v{revision}', 'labels': labels}
+        data = {'release': base64.b64encode(gzip.compress(release)).decode()}
+        api.call(
+            'POST', f'{SHOP}/secrets', body={'metadata': metadata, 'type': 'helm.sh/release.v1', 'stringData': data}
+        )
+
+    manifest = (
+        '---\n# Source: a.yaml\nkind: Service\napiVersion: v1\nmetadata:\n  labels: *elsewhere\n\n  name: "web"\n'
+        'spec:\n  name: no\n---\n{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}\n---\n[}\n'
+    )
+    for revision, status in ((9, 'superseded'), (10, 'deployed')):
+        chart = {'metadata': {'name': 'store', 'version': f'1.{revision}.0', 'appVersion': 'v2'}}
+        info = {'description': MARKUP, 'last_deployed': '2026-01-02T03:04:05.123456789Z'}
+        store('front', revision, status, json.dumps({'chart': chart, 'info': info, 'manifest': manifest}).encode())
+    store('bomb', 1, 'failed', bytes(64 << 20))
+    store('odd', 1, 'pending-install', b'{"chart": 1, "info": {"description": {"type": "img"}}, "manifest": []}')
+    page = visit(link)
+    go(page, 'helm')
+    rows = page.locator('main tbody tr')
+    front = re.compile(f'frontshop10deployedstore-1.10.0v2.* ago{re.escape(MARKUP)}')
+    expect(rows).to_have_text([re.compile('^bomb.*larger than 16 MiB'), front, 'oddshop1pending-install'])
+    page.screenshot(path=tmp_path / 'releases.png')
+    page.get_by_role('link', name='front').click()
+    expect(rows).to_contain_text(
+        ['10deployedstore-1.10.0', '9supersededstore-1.9.0', 'webServiceshop', 'shopNamespace']
+    )
+    assert not barriers(page)
+    page.get_by_role('link', name='web', exact=True).click()
+    see(page, 'Service in shop')
+    page.screenshot(path=tmp_path / 'release.png')
 
 
 TRY_THE_API = """async ([api, name]) => {

@@ -5,20 +5,26 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 
-from kapi.errors import NotFound
+import orjson
+
+from kapi.errors import BadRequest, NotFound
 from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects
-from kapi.registry.options import list_options
+from kapi.registry.options import flag, list_options
+from kapi.registry.selection import select
 from kapi.server.context import Context, Reply
 from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
 from kapi.usage import simulated
 from kapi.usage.objects import of_node, of_pods
+from kapi.usage.trends import Subject
 from kcore.contracts.simulation import PREFIX, is_simulated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, name_of, spec_of
 
 NODES, PODS = '/registry/nodes/', '/registry/pods/'
+_HISTORY_FIELDS = ('metadata.namespace', 'metadata.name', 'spec.nodeName')
+"""In the order of the fields of `Subject`."""
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:
@@ -34,10 +40,26 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 
 
 async def list_(ctx: Context, kind: Kind) -> Reply:
+    if flag(ctx.info.query, 'history'):
+        return _history(ctx, kind)
     options = replace(list_options(ctx.info.query), resource_version='0', match='', limit=0, continue_='')
     listed = await list_objects(ctx.server.cache, _measured(ctx, kind), ctx.info.namespace, options)
     found = await _METRICS[kind.resource.plural](ctx, [e.obj for e in listed.entries])
     return await objects_reply(ctx, kind, found)
+
+
+def _history(ctx: Context, kind: Kind) -> Reply:
+    """The summed usage of the selected objects over the last minutes. Raises BadRequest."""
+    selection = select(_measured(ctx, kind), list_options(ctx.info.query))
+    if unknown := [r.field for r in selection.fields.requirements if r.field not in _HISTORY_FIELDS]:
+        raise BadRequest(f'the usage history cannot be selected by {unknown[0]}')
+
+    def wanted(subject: Subject, labels: Mapping[str, str]) -> bool:
+        in_scope = bool(subject.namespace) == kind.resource.namespaced and ctx.info.namespace in {'', subject.namespace}
+        fields = dict(zip(_HISTORY_FIELDS, subject, strict=False))
+        return in_scope and selection.labels.matches(labels) and selection.fields.matches(fields.__getitem__)
+
+    return Reply(orjson.dumps({'samples': ctx.server.trends.total(wanted)}))
 
 
 VERBS = {'get': get, 'list': list_}

@@ -14,6 +14,7 @@ from aiohttp import web
 
 from kapi.usage.figures import Figures, Unreachable
 from kapi.usage.objects import go_duration, of_pods
+from kapi.usage.trends import SAMPLES
 from kcore.sim import World
 
 GROUP = '/apis/metrics.k8s.io/v1beta1'
@@ -171,6 +172,35 @@ async def test_the_view_role_may_read_pod_metrics_but_not_node_metrics(world: An
     vera = await world.user('vera')
     assert (await vera.get(f'{GROUP}/namespaces/default/pods')).status == 200
     assert (await vera.get(f'{GROUP}/nodes')).status == 403
+
+
+async def test_the_usage_history_is_bounded_keeps_deleted_pods_and_has_the_rights_of_the_metrics(
+    world: Any, agent: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def memory(path: str, user: Any = world.api, **params: str) -> list[int]:
+        answer = await user.get(f'{GROUP}/{path}', params={'history': 'true', **params})
+        return [sample['memory'] for sample in answer.json['samples']] if answer.status == 200 else answer.status
+
+    trends, web, idle = world.server.trends, 4096 * 1025 + (1 << 20), 4096
+    await world.api.patch('/api/v1/nodes/n1/status', {'status': {'conditions': [{'type': 'Ready', 'status': 'True'}]}})
+    await trends.sample()
+    assert not agent.asked, 'a Node without a Lease has no agent'
+    await world.api.post('/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases', {'metadata': {'name': 'n1'}})
+    await trends.sample()
+    await world.api.delete('/api/v1/namespaces/default/pods/web?gracePeriodSeconds=0')
+    await trends.sample()
+    assert await memory('pods') == await memory('pods', fieldSelector='spec.nodeName=n1') == [web + idle, idle]
+    assert await memory('namespaces/default/pods', labelSelector='app=web') == [web]
+    assert await memory('namespaces/kube-system/pods') == []
+    assert await memory('nodes') == [3 << 30] * 2
+    assert await memory('pods', fieldSelector='status.phase=Running') == 400
+    assert await memory('namespaces/default/pods', await world.user('vera')) == 403
+    monkeypatch.setattr('kapi.usage.trends.SERIES_MAX', 2)
+    for _ in range(SAMPLES):
+        await trends.sample()
+    await make_pod(world.api, 'web')
+    await trends.sample()
+    assert await memory('pods') == [idle] * SAMPLES
 
 
 async def test_concurrent_requests_share_one_query_to_the_agent(world: Any, agent: Any) -> None:

@@ -1,6 +1,6 @@
 // Lists that a watch keeps current. Components that show the same list share one watch.
 
-import { fieldIs } from '../lib/objects.js';
+import { controllerOf, fieldIs } from '../lib/objects.js';
 import { batched, Cell, pause, useAsync, useCell } from '../lib/state.js';
 import { useLayoutEffect, useMemo, useState } from '../vendor/preact.js';
 import { ApiError, request, stream } from './client.js';
@@ -132,7 +132,8 @@ class Collection extends Cell {
       const { managedFields, ...metadata } = (this.table ? item.object : item).metadata;
       if (!this.table) return { apiVersion: this.kind.apiVersion, kind: this.kind.name, ...item, metadata };
       const { uid, namespace, name, labels, creationTimestamp } = metadata;
-      return { cells: item.cells, received: Date.now(), metadata: { uid, namespace, name, labels, creationTimestamp } };
+      const kept = { uid, namespace, name, labels, creationTimestamp };
+      return { cells: item.cells, received: Date.now(), metadata: kept, owner: controllerOf({ metadata }) };
     });
   }
 }
@@ -179,6 +180,3 @@ export function useObject(kind, { namespace, name }) {
   const once = useAsync(async () => (unlisted ? request(kind.path({ namespace, name })) : undefined), [unlisted]);
   return unlisted ? once : { ...list, value: list.items[0] };
 }
-
-/** The cell of a table row in the column of this name. */
-export const cellOf = ({ columns }, row, name) => row.cells[columns.findIndex((column) => column.name === name)];

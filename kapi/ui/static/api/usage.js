@@ -17,19 +17,44 @@ function figures(item) {
   return [usageKey(item.metadata), { cpu: total('cpu'), memory: total('memory') }];
 }
 
+function listAll(resource, { namespaces = [], labels, fields }, signal, more) {
+  const kind = kindById(`${resource}.metrics.k8s.io`);
+  const query = { labelSelector: labels, fieldSelector: fields, ...more };
+  const places = kind.namespaced && namespaces.length ? namespaces : [''];
+  return Promise.all(places.map((namespace) => request(kind.path({ namespace }), { query, signal })));
+}
+
+const mayList = async (resource, { namespaces = [] }) =>
+  (await rightsIn(namespaces))('list', kindById(`${resource}.metrics.k8s.io`));
+
+/** The value has the sums that the server has kept, as `{time, cpu, memory}` and oldest first. */
+export function usePastUsage(resource, selection) {
+  async function load(signal) {
+    const lists = (await mayList(resource, selection))
+      ? await listAll(resource, selection, signal, { history: true })
+      : [];
+    // Another server of the metrics API sends no samples.
+    const rounds = Map.groupBy(
+      lists.flatMap(({ samples = [] }) => samples),
+      ({ round }) => round,
+    );
+    const now = Date.now() / 1000;
+    const total = (parts, name) => sum(parts, (part) => part[name]);
+    return [...rounds.values()]
+      .map((parts) => ({ time: now - parts[0].ageSeconds, cpu: total(parts, 'cpu'), memory: total(parts, 'memory') }))
+      .sort((a, b) => a.time - b.time);
+  }
+  return useAsync(load, [resource, JSON.stringify(selection)]);
+}
+
 /** The value maps `usageKey` to `{cpu, memory}`. It is undefined without a resource or without the right. */
-export function useUsage(resource, { namespaces = [], labels, fields } = {}) {
+export function useUsage(resource, selection) {
   const shown = useCell(visible);
   async function poll(signal, publish) {
-    const kind = kindById(`${resource}.metrics.k8s.io`);
-    if (!shown || !(await rightsIn(namespaces))('list', kind)) return;
-    const query = { labelSelector: labels, fieldSelector: fields };
-    const places = kind.namespaced && namespaces.length ? namespaces : [''];
+    if (!shown || !(await mayList(resource, selection))) return;
     while (!signal.aborted) {
       try {
-        const lists = await Promise.all(
-          places.map((namespace) => request(kind.path({ namespace }), { query, signal })),
-        );
+        const lists = await listAll(resource, selection, signal);
         publish(new Map(lists.flatMap(({ items }) => items.map(figures))));
       } catch (error) {
         if (!error.temporary) throw error;
@@ -38,5 +63,5 @@ export function useUsage(resource, { namespaces = [], labels, fields } = {}) {
       await pause(INTERVAL_MS);
     }
   }
-  return useAsync(poll, [resource, namespaces.join(), labels, fields, shown]);
+  return useAsync(poll, [resource, JSON.stringify(selection), shown]);
 }

@@ -20,12 +20,13 @@ export const Gaps = ({ coverage }) =>
     <${Note}>No record from ${dateAndTime(from)} to ${dateAndTime(to)}: ${reason}<//>`,
   );
 
-const Finding = ({ reason, severity, object, message, details, advice, table, summary }) => html`
+const Finding = ({ reason, severity, object, message, details, advice, table, output, summary }) => html`
   <${Card} level="h3" title=${html`<${Status} text=${reason} tone=${tone(severity)} />`}
     aside=${html`<${Ref} to=${object} />`}>
     ${message !== summary && html`<p>${message}</p>`}
     ${details.length > 0 && html`<pre>${details.join('\n')}</pre>`}
     ${table && html`<${Grid} ...${table} />`}
+    ${output && html`<p class="muted">Its last output:</p><pre>${output.join('\n')}</pre>`}
     ${advice.map((text) => html`<p class="advice">${withCommands(text)}</p>`)}
   <//>`;
 
@@ -38,7 +39,7 @@ const Step = ({ change: { author, type, object, time, inferred }, children }) =>
     ${children}
   </li>`;
 
-export function Why({ kind, target, object, version }) {
+export function Why({ kind, target, object, version, health }) {
   // A workload's explanation also changes with its pods.
   const selection = object && podsOf(object);
   const pods = useList(selection && kindById('pods'), { ...selection, table: true });
@@ -46,8 +47,9 @@ export function Why({ kind, target, object, version }) {
   const answer = useAsync(ask, [useThrottled(version), useThrottled(pods)]);
   if (!answer.value) return html`<${Pending} of=${answer} />`;
   const { state, summary, findings, chains, notes } = answer.value;
+  const troubled = ['warn', 'bad'].includes(health?.tone) && state !== 'ok';
   return html`
-    <p class="notice ${tone(state)}"><b>${summary}</b></p>
+    <p class="notice ${troubled ? health.tone : tone(state)}"><b>${summary}</b></p>
     ${findings.map((finding) => html`<${Finding} ...${finding} summary=${summary} />`)}
     ${chains.map(
       ({ question, steps }) => html`

@@ -1,10 +1,12 @@
 // One object, beside the page: its actions and its tabs.
 
+import { ROUTES, useHealth } from '../api/health.js';
 import { kindById } from '../api/kinds.js';
 import { useObject } from '../api/live.js';
 import { useRights } from '../api/rights.js';
+import { VERDICTS } from '../lib/health.js';
 import { useKeys } from '../lib/keys.js';
-import { fieldIs, podStatus, podsOf } from '../lib/objects.js';
+import { fieldIs, podsOf } from '../lib/objects.js';
 import { go, linkWith } from '../lib/router.js';
 import Actions from '../parts/actions.js';
 import { Boundary, Button, Empty, lazy, Note, Pending, Status } from '../parts/basics.js';
@@ -51,6 +53,9 @@ function Tabs({ tab, ...props }) {
 function ObjectView({ kind, target, tab }) {
   const live = useObject(kind, target);
   const may = useRights([target.namespace]);
+  const judged = kind.id in VERDICTS || ROUTES.includes(kind.id);
+  const own = { namespaces: [target.namespace].filter(Boolean), fields: fieldIs('metadata.name', target.name) };
+  const health = useHealth(judged && kind.id, own).items[0]?.health;
   // A deleted object stays on screen with its logs and any unsaved edit.
   const last = useRef();
   last.current = live.value ?? last.current;
@@ -62,7 +67,7 @@ function ObjectView({ kind, target, tab }) {
         <p class="muted">${kind.name}${target.namespace && ` in ${target.namespace}`}</p>
         <div class="line">
           <h2>${target.name}</h2>
-          ${live.value && kind.id === 'pods' && html`<${Status} text=${podStatus(object)} />`}
+          ${health && html`<${Status} ...${health} />`}
         </div>
       </div>
       <div class="line">${live.value && html`<${Actions} kind=${kind} targets=${[object]} />`}</div>
@@ -70,7 +75,7 @@ function ObjectView({ kind, target, tab }) {
     ${settled && !live.value && html`<${Note}>This ${kind.name} ${object ? 'was deleted' : 'does not exist'}.<//>`}
     ${
       object || settled
-        ? html`<${Tabs} tab=${tab} kind=${kind} target=${target} object=${object} may=${may}
+        ? html`<${Tabs} tab=${tab} kind=${kind} target=${target} object=${object} may=${may} health=${health}
           version=${live.value?.metadata.resourceVersion} />`
         : html`<${Pending} of=${live} />`
     }`;

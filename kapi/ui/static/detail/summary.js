@@ -2,8 +2,8 @@
 
 import { kindById } from '../api/kinds.js';
 import { useList } from '../api/live.js';
-import { quantity, tone } from '../lib/format.js';
-import { containersOf, fieldIs, pairs, podSpecOf, podStatus, podsOf, statusesOf } from '../lib/objects.js';
+import { quantity } from '../lib/format.js';
+import { containersOf, fieldIs, pairs, podSpecOf, podsOf, statusesOf } from '../lib/objects.js';
 import { linkWith, pageLink } from '../lib/router.js';
 import { Age, Card, Facts, Grid, Pending, Ref, Status } from '../parts/basics.js';
 import { Usage } from '../parts/charts.js';
@@ -59,6 +59,7 @@ function Container({ container: { name, image, command = [], args = [], resource
   const { running, waiting, terminated } = status?.state ?? {};
   const ended = terminated ?? status?.lastState?.terminated;
   const state = running ? 'Running' : (waiting ?? terminated)?.reason;
+  const tone = running && !status.ready ? 'warn' : undefined;
   const line = [...command, ...args].join(' ');
   const facts = [
     ['Image', html`<code>${image}</code>`],
@@ -70,7 +71,7 @@ function Container({ container: { name, image, command = [], args = [], resource
     ['Mounts', chips(volumeMounts?.map((mount) => mount.mountPath))],
   ];
   return html`
-    <${Card} level="h3" title="Container ${name}" aside=${state && html`<${Status} text=${state} />`}>
+    <${Card} level="h3" title="Container ${name}" aside=${state && html`<${Status} text=${state} tone=${tone} />`}>
       <${Facts} of=${facts} />
     <//>`;
 }
@@ -116,18 +117,17 @@ function usageOf(object) {
   return { resource: 'nodes', selection: { fields: `metadata.name=${object.metadata.name}` }, limits };
 }
 
-export default function Summary({ kind, object, may }) {
+export default function Summary({ kind, object, may, health }) {
   const isPod = kind.id === 'pods';
   const selection = podsOf(object);
   const measured = isPod ? object.status.phase === 'Running' : selection;
   const conditions = object.status?.conditions;
-  const health = isPod && tone(podStatus(object));
   const statusOf = ({ name }) => statusesOf(object).find((status) => status.name === name);
   return html`
     ${
-      ['bad', 'warn'].includes(health) &&
+      ['bad', 'warn'].includes(health?.tone) &&
       html`
-      <p class="notice ${health}">This pod is not ready. <a href=${linkWith({ tab: 'why' })}>See the cause</a></p>`
+      <p class="notice ${health.tone}">This ${kind.name} needs attention. <a href=${linkWith({ tab: 'why' })}>See the cause</a></p>`
     }
     <${About} kind=${kind} object=${object} />
     ${selection && !isPod && html`<${Pods} selection=${selection} />`}

@@ -34,7 +34,10 @@ export const timeOfDay = (time) => new Date(time).toTimeString().slice(0, 8);
 export const dateAndTime = (time) => new Date(time).toLocaleString('sv');
 
 const TONES = [
-  ['bad', /Err|Fail|BackOff|OOM|NotReady|Evicted|Lost|Invalid|Unknown|Exceeded|OutOf|ExitCode|^problem$/],
+  [
+    'bad',
+    /Err|Fail|BackOff|OOM|NotReady|Evicted|Lost|Invalid|Unknown|Exceeded|OutOf|ExitCode|Signal|Affinity|Forbidden|^problem$/,
+  ],
   ['warn', /Pending|Creating|Init|Terminating|Warning|Disabled|Gated|Suspended|^waiting$/],
   ['good', /^(Running|Ready|Active|Bound|Available|Complete|True|ok)$/],
 ];

@@ -1,36 +1,37 @@
 // The object graph of the topology page, and its layout in columns.
 
-import { counted, matcher, tone } from './format.js';
-import { controllerOf, isReady, podStatus } from './objects.js';
+import { counted, matcher } from './format.js';
+import { backendsOf } from './health.js';
+import { controllerOf, isReady } from './objects.js';
 
 export const COLUMNS = ['Routes', 'Services', 'Workloads and pods', 'Claims', 'Nodes'];
 export const ROW = 84;
 const ROWS_MAX = 100;
+const WORKLOADS = ['Deployment', 'StatefulSet', 'DaemonSet'];
+const ROUTES = ['Ingress', 'HTTPRoute', 'GRPCRoute'];
 
-function workloadOf(pod) {
+const idOf = ({ kind, namespace, name }) => `${kind}/${namespace}/${name}`;
+
+/** `jobs` has the rows of Jobs by id, which name their CronJob. */
+function workloadOf(pod, jobs) {
   const owner = controllerOf(pod);
-  if (!owner || owner.kind === 'Node') return { apiVersion: 'v1', kind: 'Pod', name: pod.metadata.name };
-  const suffix = `-${pod.metadata.labels?.['pod-template-hash']}`;
-  const deployed = owner.kind === 'ReplicaSet' && owner.name.endsWith(suffix);
-  return deployed ? { ...owner, kind: 'Deployment', name: owner.name.slice(0, -suffix.length) } : owner;
+  const { namespace, name, labels } = pod.metadata;
+  if (!owner || owner.kind === 'Node') return { kind: 'Pod', namespace, name };
+  const suffix = `-${labels?.['pod-template-hash']}`;
+  if (owner.kind === 'ReplicaSet' && owner.name.endsWith(suffix)) {
+    return { ...owner, kind: 'Deployment', namespace, name: owner.name.slice(0, -suffix.length) };
+  }
+  const above = jobs.get(idOf({ ...owner, namespace }))?.owner;
+  return { ...(above?.kind === 'CronJob' ? above : owner), namespace };
 }
 
-function backendsOf({ kind, spec }) {
-  const rules = spec.rules ?? [];
-  if (kind !== 'Ingress')
-    return rules.flatMap((r) => r.backendRefs ?? []).filter((ref) => (ref.kind ?? 'Service') === 'Service');
-  const backends = [spec.defaultBackend, ...rules.flatMap((rule) => rule.http?.paths ?? []).map((p) => p.backend)];
-  return backends.flatMap((backend) => backend?.service ?? []);
-}
-
-/** Cards with `from` and `to` sets. A list that is undefined is unknown, so its objects are not reported missing. */
-export function build({ routes, services, pods = [], claims, nodes }) {
-  const cards = new Map();
-  function card(column, { apiVersion = 'v1', kind, namespace, name }, known) {
-    const id = `${kind}/${namespace}/${name}`;
-    if (!cards.has(id)) {
-      const state = known ? { tone: 'bad', note: 'does not exist' } : { tone: 'idle' };
-      cards.set(id, {
+class Cards extends Map {
+  /** `known`: all objects of the kind have been added, so a new card is a missing object. */
+  at(column, { apiVersion = 'v1', kind, namespace, name }, known) {
+    const id = idOf({ kind, namespace, name });
+    if (!this.has(id)) {
+      const state = known ? { tone: 'bad', note: 'does not exist' } : {};
+      this.set(id, {
         id,
         column,
         apiVersion,
@@ -43,27 +44,33 @@ export function build({ routes, services, pods = [], claims, nodes }) {
         ...state,
       });
     }
-    return cards.get(id);
-  }
-  const add = (column, object, tone, note) =>
-    Object.assign(card(column, { ...object, ...object.metadata }), { tone, note });
-  function connect(left, right) {
-    left.to.add(right);
-    right.from.add(left);
+    return this.get(id);
   }
 
-  for (const node of nodes ?? []) add(4, node, ...(isReady(node) ? ['good', 'Ready'] : ['bad', 'NotReady']));
-  for (const claim of claims ?? []) add(3, claim, tone(claim.status.phase), claim.status.phase);
+  add(column, ref, { tone, text }) {
+    return Object.assign(this.at(column, ref), { tone, note: text });
+  }
+}
+
+function connect(left, right) {
+  left.to.add(right);
+  right.from.add(left);
+}
+
+/** Returns the pods by label, each with its workload's card. */
+function addPods(cards, pods, judged, rows) {
   const byLabel = new Map();
   for (const pod of pods) {
     const { namespace, name, labels = {} } = pod.metadata;
-    const workload = card(2, { ...workloadOf(pod), namespace });
-    const status = podStatus(pod);
-    workload.pods.push({ namespace, name, status, tone: tone(status) });
-    const node = pod.spec.nodeName && card(4, { kind: 'Node', name: pod.spec.nodeName }, nodes);
+    const workload = cards.at(2, workloadOf(pod, rows));
+    const { tone = 'idle', text } = rows.get(idOf({ kind: 'Pod', namespace, name }))?.health ?? {};
+    workload.pods.push({ namespace, name, status: text, tone });
+    const node = pod.spec.nodeName && cards.at(4, { kind: 'Node', name: pod.spec.nodeName }, judged.has('Node'));
     const mounted = (pod.spec.volumes ?? [])
       .flatMap((volume) => volume.persistentVolumeClaim?.claimName ?? [])
-      .map((name) => card(3, { kind: 'PersistentVolumeClaim', namespace, name }, claims));
+      .map((name) =>
+        cards.at(3, { kind: 'PersistentVolumeClaim', namespace, name }, judged.has('PersistentVolumeClaim')),
+      );
     for (const claim of mounted) connect(workload, claim);
     if (node) for (const last of mounted.length ? mounted : [workload]) connect(last, node);
     for (const label of Object.entries(labels)) {
@@ -72,29 +79,52 @@ export function build({ routes, services, pods = [], claims, nodes }) {
       byLabel.get(key).push({ labels, workload, ready: isReady(pod) });
     }
   }
-  for (const service of services ?? []) {
-    const selector = Object.entries(service.spec.selector ?? {});
-    const selected = (byLabel.get(`${service.metadata.namespace}/${selector[0]}`) ?? []).filter(({ labels }) =>
-      selector.every(([key, value]) => labels[key] === value),
-    );
-    const ready = selected.filter((pod) => pod.ready).length;
-    const own = selector.length
-      ? add(1, service, ready ? 'good' : 'bad', counted(ready, 'ready pod'))
-      : add(1, service, 'idle', 'no selector');
-    for (const { workload } of selected) connect(own, workload);
-  }
-  for (const route of routes) {
-    const own = add(0, route, 'idle', route.spec.hostnames?.[0] ?? route.spec.rules?.[0]?.host ?? 'any host');
-    for (const { name, namespace = own.namespace } of backendsOf(route)) {
-      connect(own, card(1, { kind: 'Service', namespace, name }, namespace === own.namespace && services));
+  return byLabel;
+}
+
+function addService(cards, { metadata, spec }, byLabel) {
+  const selector = Object.entries(spec.selector ?? {});
+  const selected = (byLabel.get(`${metadata.namespace}/${selector[0]}`) ?? []).filter(({ labels }) =>
+    selector.every(([key, value]) => labels[key] === value),
+  );
+  const ready = selected.filter((pod) => pod.ready).length;
+  const health = { tone: ready ? 'good' : 'bad', text: counted(ready, 'ready pod') };
+  const own = cards.add(1, { kind: 'Service', ...metadata }, selector.length ? health : { text: 'no selector' });
+  for (const { workload } of selected) connect(own, workload);
+}
+
+/**
+ * Cards with `from` and `to` sets. `judged` has the lists of `useHealth` by kind. The objects of a kind that is not
+ * in it, and the Services if `services` is false, are unknown and are not reported missing.
+ */
+export function build(pods, services, judged) {
+  const cards = new Cards();
+  const of = (kind) => {
+    const list = judged.get(kind);
+    return list?.items.map((item) => [{ ...item.metadata, kind, apiVersion: list.kind.apiVersion }, item]) ?? [];
+  };
+  for (const [ref, { health }] of of('Node')) cards.add(4, ref, health);
+  for (const [ref, { health }] of of('PersistentVolumeClaim')) cards.add(3, ref, health);
+  for (const [ref, { health }] of WORKLOADS.flatMap(of)) cards.add(2, ref, health);
+  // A CronJob has the health of its newest Job.
+  const jobs = of('Job').sort(([a], [b]) => a.creationTimestamp.localeCompare(b.creationTimestamp));
+  for (const [ref, { health, owner }] of jobs)
+    cards.add(2, owner?.kind === 'CronJob' ? { ...ref, ...owner } : ref, health);
+  const byLabel = addPods(cards, pods, judged, new Map([...jobs, ...of('Pod')].map(([ref, row]) => [idOf(ref), row])));
+  for (const service of services || []) addService(cards, service, byLabel);
+  for (const [ref, route] of ROUTES.flatMap(of)) {
+    const own = cards.add(0, ref, route.health);
+    for (const { namespace, name } of backendsOf(route)) {
+      connect(own, cards.at(1, { kind: 'Service', namespace, name }, namespace === own.namespace && services));
     }
   }
   return [...cards.values()].map(worstPodFirst);
 }
 
+/** A card without a verdict of its own gets that of its worst pod. */
 function worstPodFirst(card) {
   card.pods = ['bad', 'warn', 'good', 'idle'].flatMap((wanted) => card.pods.filter((pod) => pod.tone === wanted));
-  card.tone = card.pods[0]?.tone ?? card.tone;
+  card.tone ??= card.pods[0]?.tone ?? 'idle';
   return card;
 }
 

@@ -33,13 +33,6 @@ export function podsOf({ kind, metadata, spec }) {
   return labels ? { namespaces, labels } : undefined;
 }
 
-export function podStatus(pod) {
-  if (pod.metadata.deletionTimestamp) return 'Terminating';
-  const reasons = statusesOf(pod).map(({ state }) => (state?.waiting ?? state?.terminated)?.reason);
-  const phase = pod.status.phase === 'Running' && !isReady(pod) ? 'NotReady' : pod.status.phase;
-  return pod.status.reason ?? reasons.find((reason) => reason && reason !== 'Completed') ?? phase;
-}
-
 export const toBase64 = (text) =>
   btoa(Array.from(new TextEncoder().encode(text), (b) => String.fromCharCode(b)).join(''));
 

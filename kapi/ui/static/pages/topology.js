@@ -1,20 +1,14 @@
 // The path from a route to a node, for every workload. Pointing at a card highlights its path.
 
+import { isKnown, ROUTES, useHealth } from '../api/health.js';
 import { kindById } from '../api/kinds.js';
 import { useList } from '../api/live.js';
 import { counted } from '../lib/format.js';
 import { build, COLUMNS, layout, ROW, related } from '../lib/graph.js';
+import { VERDICTS } from '../lib/health.js';
 import { Empty, Filter, Heading, Note, Pending, Ref } from '../parts/basics.js';
 import { html, useMemo, useState } from '../vendor/preact.js';
 
-const SOURCES = [
-  'pods',
-  'services',
-  'persistentvolumeclaims',
-  'nodes',
-  'ingresses.networking.k8s.io',
-  'httproutes.gateway.networking.k8s.io',
-];
 const PODS_MAX = 4;
 // The part of its column that a card fills.
 const CARD = 0.8;
@@ -56,7 +50,7 @@ function Graph({ rows }) {
       onFocusIn=${() => setPointed(card.id)}>
       <p class="muted clip">${card.kind.replace('PersistentVolume', '')}${card.namespace && ` in ${card.namespace}`}</p>
       <${Ref} to=${card} class="name clip" title=${card.name}>${card.name}<//>
-      ${card.pods.length ? html`<${Pods} pods=${card.pods} />` : html`<p class="muted clip">${card.note}</p>`}
+      ${card.pods.length ? html`<${Pods} pods=${card.pods} />` : html`<p class="muted note" title=${card.note}>${card.note}</p>`}
     </div>`;
   return html`
     <div class="graph">
@@ -71,15 +65,14 @@ function Graph({ rows }) {
 }
 
 export default function Topology({ params }) {
-  const lists = SOURCES.map((id) => useList(kindById(id)));
+  const [pods, services] = ['pods', 'services'].map((id) => useList(kindById(id)));
+  const lists = [...Object.keys(VERDICTS), ...ROUTES].map((id) => useHealth(id));
   const cards = useMemo(() => {
-    const [pods, services, claims, nodes, ...routes] = lists.map((list) =>
-      list.loading || list.error ? undefined : list.items,
-    );
-    return pods && build({ pods, services, claims, nodes, routes: routes.flatMap((items) => items ?? []) });
-  }, lists);
-  const { rows, omitted } = useMemo(() => layout(cards ?? [], params.q), [cards, params.q]);
-  const nothing = cards ? html`<${Empty}>No object matches.<//>` : html`<${Pending} of=${lists[0]} />`;
+    const judged = new Map(lists.filter((list) => list.kind && isKnown(list)).map((list) => [list.kind.name, list]));
+    return isKnown(pods) && build(pods.items, isKnown(services) && services.items, judged);
+  }, [pods, services, ...lists]);
+  const { rows, omitted } = useMemo(() => layout(cards || [], params.q), [cards, params.q]);
+  const nothing = cards ? html`<${Empty}>No object matches.<//>` : html`<${Pending} of=${pods} />`;
   return html`
     <${Heading} title="Topology"><${Filter} /><//>
     ${omitted > 0 && html`<${Note}>${counted(omitted, 'more object')} not drawn. Filter, or choose a namespace.<//>`}

@@ -1,6 +1,6 @@
-// Graphs of CPU and memory. The metrics API knows only the present, so the tab collects the samples.
+// Graphs of CPU and memory. They begin with the samples that the server has kept, and the tab collects further ones.
 
-import { useUsage } from '../api/usage.js';
+import { usePastUsage, useUsage } from '../api/usage.js';
 import { bytes, cores, sum, timeOfDay } from '../lib/format.js';
 import { html, useLayoutEffect, useMemo, useRef, useState } from '../vendor/preact.js';
 import uPlot from '../vendor/uplot.js';
@@ -37,7 +37,7 @@ function Chart({ figure: { name, title, format, colour, least, incrs }, samples,
         { ...AXIS, size: 26, space: 90, values: (_, ticks) => ticks.map((tick) => timeOfDay(tick * 1000)) },
         { ...AXIS, size: 64, space: 24, incrs, values: (_, ticks) => ticks.map(format) },
       ],
-      series: [{}, { stroke: colour, fill: `${colour}22`, width: 2, points: { size: 6, fill: colour } }],
+      series: [{}, { stroke: colour, fill: `${colour}22`, width: 2, points: { size: 6, space: 30, fill: colour } }],
     };
     plot.current = new uPlot(options, [[], []], element.current);
     const observer = new ResizeObserver(([{ contentRect }]) =>
@@ -63,7 +63,8 @@ function Chart({ figure: { name, title, format, colour, least, incrs }, samples,
 /** The sum over the pods or nodes that `selection` names. `limits` may give `cpu` and `memory`. */
 export function Usage({ resource, selection, limits, ...heading }) {
   const { value, error } = useUsage(resource, selection);
-  const samples = useMemo(() => {
+  const past = usePastUsage(resource, selection);
+  const own = useMemo(() => {
     const key = JSON.stringify([resource, selection]);
     const before = histories.get(key) ?? [];
     if (!value?.size) return before;
@@ -71,6 +72,11 @@ export function Usage({ resource, selection, limits, ...heading }) {
     const sample = { time: Date.now() / 1000, cpu: total('cpu'), memory: total('memory') };
     return histories.set(key, [...before, sample].slice(-SAMPLES_MAX)).get(key);
   }, [value]);
+  const samples = useMemo(() => {
+    const kept = (!past.loading && past.value) || [];
+    const later = own.filter(({ time }) => time > (kept.at(-1)?.time ?? 0));
+    return [...kept, ...later];
+  }, [past, own]);
   if (!value) return html`<${Problem} error=${error} />`;
   return html`
     <div class="columns">

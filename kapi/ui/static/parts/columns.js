@@ -3,6 +3,7 @@
 import { kindById, listable } from '../api/kinds.js';
 import { usageKey } from '../api/usage.js';
 import { bytes, cores, parseDuration, quantity } from '../lib/format.js';
+import { rowHealth } from '../lib/health.js';
 import { objectLink } from '../lib/router.js';
 import { html } from '../vendor/preact.js';
 import { Age, Status } from './basics.js';
@@ -23,7 +24,8 @@ function eventSubject({ metadata }, text) {
   return kind && name ? html`<a href=${objectLink(kind, { ...metadata, name }, 'events')}>${text}</a>` : text;
 }
 
-function printerColumn(kind, { name, type, format }, index) {
+function printerColumn(kind, definitions, index) {
+  const { name, type, format } = definitions[index];
   const cell = (row) => row.cells[index] ?? '';
   if (['Age', 'Created At'].includes(name))
     return ageColumn('Age', (row) => Date.parse(row.metadata.creationTimestamp));
@@ -37,7 +39,7 @@ function printerColumn(kind, { name, type, format }, index) {
     const text = String(cell(row));
     if (format === 'name') return html`<a class="name" href=${objectLink(kind, row.metadata)}>${text}</a>`;
     if (['', '<none>', '<unset>'].includes(text)) return NONE;
-    if (isStatus) return html`<${Status} text=${text} />`;
+    if (isStatus) return html`<${Status} text=${text} tone=${rowHealth(kind.id, definitions, row)?.tone} />`;
     if (isEvent && name === 'Object') return eventSubject(row, text);
     if (name === 'Node') return html`<a href=${objectLink(kindById('nodes'), { name: text })}>${text}</a>`;
     return name === 'Restarts' ? text.split(' ')[0] : html`<span title=${text}>${text}</span>`;
@@ -53,7 +55,7 @@ function usageColumn(name, usage, figure, format) {
 
 export function columnsOf(kind, definitions = [], { wide, namespace, usage } = {}) {
   const columns = definitions.flatMap((definition, index) =>
-    wide || !definition.priority || definition.name === 'Node' ? printerColumn(kind, definition, index) : [],
+    wide || !definition.priority || definition.name === 'Node' ? printerColumn(kind, definitions, index) : [],
   );
   if (namespace) {
     const value = (row) => row.metadata.namespace;

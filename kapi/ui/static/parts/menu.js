@@ -15,7 +15,8 @@ export const PAGES = [
   page('topology', 'Topology', 'Network'),
   page('timeline', 'Timeline', 'Clock'),
   page('logs', 'Log search', 'ScrollText'),
-  page('store', 'Store', 'Database', '/debug/store/watch'),
+  page('helm', 'Helm releases', 'Package', (may) => may('list', kindById('secrets'))),
+  page('store', 'Store', 'Database', (may) => may('get', '/debug/store/watch')),
   page('access', 'Access', 'ShieldCheck'),
   page('resources', 'All resources', 'Box'),
   page('create', 'Create'),
@@ -29,7 +30,7 @@ const SECTIONS = [
   ['Storage', 'HardDrive', 'persistentvolumeclaims persistentvolumes storageclasses.storage.k8s.io'],
 ];
 
-export const pagesFor = (may) => PAGES.filter(({ needs }) => !needs || may('get', needs));
+export const pagesFor = (may) => PAGES.filter(({ needs }) => !needs || needs(may));
 
 export function Menu({ current, ...rest }) {
   useCell(kinds);

@@ -1,0 +1,112 @@
+"""The CPU and memory of nodes and pods over the last minutes, which the dashboard shows when a graph is opened."""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, NoReturn
+
+from kapi.storage.cache import Cache
+from kapi.usage.figures import Figures
+from kcore import routine
+from kcore.contracts.simulation import SIMULATED
+from kcore.env import Clock
+from kcore.meta.objects import Obj, condition_is, labels_of, name_of, uid_of
+
+PERIOD_S, SAMPLES = 15.0, 60
+NODES_MAX, SERIES_MAX, LABEL_CHARS_MAX = 100, 5_000, 4_096
+_NODES, _LEASES = '/registry/nodes/', '/registry/coordination.k8s.io/leases/kube-node-lease/'
+
+
+class Subject(NamedTuple):
+    """A pod, or a node if it has no namespace."""
+
+    namespace: str
+    name: str
+    node: str = ''
+    tenant: str = ''
+    """The uid of the namespace. A later namespace of the same name does not see these figures."""
+
+
+def _ring() -> array[float]:
+    return array('f', bytes(4 * SAMPLES))
+
+
+@dataclass(slots=True)
+class _Series:
+    labels: Mapping[str, str] = field(default_factory=dict)
+    cores: array[float] = field(default_factory=_ring)
+    memory: array[float] = field(default_factory=_ring)
+    """0 where there is no sample."""
+
+
+class Trends:
+    def __init__(self, figures: Figures, cache: Cache, clock: Clock) -> None:
+        self._figures, self._cache, self._clock = figures, cache, clock
+        self._series: dict[Subject, _Series] = {}
+        self._times = [(0, 0.0)] * SAMPLES
+        """The number and the monotonic time of each round. All rings have the same position for one round."""
+        self._rounds = 0
+
+    async def run(self) -> NoReturn:
+        while True:
+            await routine.sleep(PERIOD_S)
+            await self.sample()
+
+    async def sample(self) -> None:
+        nodes = self._live_nodes()
+        summaries = await self._figures.of(nodes)
+        slot, self._rounds = self._rounds % SAMPLES, self._rounds + 1
+        self._times[slot] = self._rounds, self._clock.monotonic()
+        for subject, series in list(self._series.items()):
+            series.cores[slot] = series.memory[slot] = 0
+            if not any(series.memory):
+                del self._series[subject]
+        for node in nodes:
+            if summary := summaries.get(name := name_of(node)):
+                self._record(Subject('', name), labels_of(node), [summary['node']], slot)
+                for stats in summary['pods']:
+                    namespace, pod = stats['podRef']['namespace'], stats['podRef']['name']
+                    entry = self._cache.peek(f'/registry/pods/{namespace}/{pod}')
+                    if entry and f'"nodeName":"{name}"'.encode() in entry.value:
+                        subject = Subject(namespace, pod, name, self._tenant(namespace))
+                        self._record(subject, entry.labels, stats['containers'], slot)
+
+    def _live_nodes(self) -> list[Obj]:
+        """The ready nodes that have an agent, which a Lease shows. None in a cluster with more than NODES_MAX."""
+        real = [e for e in self._cache.resource(_NODES).select(_NODES) if SIMULATED not in e.labels]
+        nodes = [entry.obj for entry in real] if len(real) <= NODES_MAX else []
+        return [node for node in nodes if condition_is(node, 'Ready') and self._cache.peek(_LEASES + name_of(node))]
+
+    def _tenant(self, namespace: str) -> str:
+        entry = self._cache.peek(f'/registry/namespaces/{namespace}') if namespace else None
+        return uid_of(entry.obj) if entry else ''
+
+    def _record(self, subject: Subject, labels: Mapping[str, str], parts: Sequence[Obj], slot: int) -> None:
+        """Record the sum of the parts. As in the metrics API, there is none until each has a CPU rate."""
+        rates = [(part.get('cpu') or {}).get('usageNanoCores') for part in parts]
+        is_full = subject not in self._series and len(self._series) >= SERIES_MAX
+        if None in rates or is_full or sum(len(k) + len(v) for k, v in labels.items()) > LABEL_CHARS_MAX:
+            return
+        series = self._series.get(subject) or self._series.setdefault(subject, _Series())
+        series.labels, series.cores[slot] = labels, sum(filter(None, rates)) / 1e9
+        series.memory[slot] = sum((part.get('memory') or {}).get('workingSetBytes') or 0 for part in parts)
+
+    def total(self, wanted: Callable[[Subject, Mapping[str, str]], bool]) -> list[Obj]:
+        """The sums over the wanted subjects, also over deleted ones, oldest first."""
+        chosen = [
+            series
+            for subject, series in self._series.items()
+            if wanted(subject, series.labels) and subject.tenant == self._tenant(subject.namespace)
+        ]
+        now, cores, memory = self._clock.monotonic(), _sums(s.cores for s in chosen), _sums(s.memory for s in chosen)
+        return [
+            {'round': number, 'ageSeconds': round(now - at, 1), 'cpu': round(cpu, 6), 'memory': int(used)}
+            for (number, at), cpu, used in sorted(zip(self._times, cores, memory, strict=False))
+            if used
+        ]
+
+
+def _sums(rings: Iterable[array[float]]) -> list[float]:
+    return list(map(sum, zip(*rings, strict=True)))
