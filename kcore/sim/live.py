@@ -33,8 +33,10 @@ CREEP_TURNS, CREEP_S = 2_000, 0.5
 STUCK_S = 10.0
 """Real time after which a frozen clock without any work counts as a deadlock."""
 
-Mode = Literal['real', 'frozen', 'forced']
-"""real: the clock follows the machine's. frozen: it does not jump. forced: it jumps despite `frozen` and long jobs."""
+Mode = Literal['real', 'frozen', 'unfrozen', 'forced']
+"""real: the clock follows the machine's. frozen: it does not jump. unfrozen: it jumps despite `frozen`.
+forced: it jumps despite `frozen` and long jobs.
+"""
 
 
 class LiveLoop(SimLoop):
@@ -53,7 +55,11 @@ class LiveLoop(SimLoop):
         self._purge_at = 1_000
         self._idlers: list[asyncio.Future[None]] = []
         self._busy_turns = 0
-        self._synced_at = self._stuck_s = 0.0
+        self._stuck_s = 0.0
+        self._real_zero: float | None = None
+        """In real time, the machine's time at which the loop's was 0."""
+        self.observers: list[Callable[[], None]] = []
+        """They are called after each step of the clock and each change of its mode."""
 
     def reseed(self, seed: int) -> None:
         """What starts now runs in the same order as after an earlier call with this seed."""
@@ -62,23 +68,31 @@ class LiveLoop(SimLoop):
 
     @contextlib.contextmanager
     def mode(self, mode: Mode) -> Iterator[None]:
-        self.time()
-        self._synced_at = time.monotonic()
-        self.modes[mode] += 1
+        self._count(mode, 1)
         try:
             yield
         finally:
-            self.modes[mode] -= 1
+            self._count(mode, -1)
+
+    def _count(self, mode: Mode, change: int) -> None:
+        self.modes[mode] += change
+        if mode == 'real':
+            self._clock.advance(max(0.0, self.time() - self._clock.monotonic()))
+            self._real_zero = time.monotonic() - self._clock.monotonic() if self.modes['real'] else None
+            self.leap(0.0)
 
     def time(self) -> float:
-        if self.modes.get('real'):
-            before, self._synced_at = self._synced_at, time.monotonic()
-            self._clock.advance(self._synced_at - before)
-        return self._clock.monotonic()
+        """It changes nothing, because other threads read the time too."""
+        zero = self._real_zero
+        return self._clock.monotonic() if zero is None else time.monotonic() - zero
 
     def leap(self, seconds: float) -> None:
         """Move the clock in one step, as after a suspend. All timers on the way are due at once."""
         self._clock.advance(seconds)
+        if self._real_zero is not None:
+            self._real_zero -= seconds
+        for observer in self.observers:
+            observer()
 
     async def idle(self) -> None:
         """Return when nothing can happen until time passes, or when the loop seems to stay busy for ever."""
@@ -133,14 +147,14 @@ class LiveLoop(SimLoop):
         self._busy_turns, self._stuck_s = self._busy_turns + 1, 0.0
         if not self._busy_turns % POLL_TURNS:
             self._poll(0)
-        if not self._busy_turns % CREEP_TURNS and not (self.modes['real'] or self._frozen):
-            self._clock.advance(CREEP_S)
+        if not self._busy_turns % CREEP_TURNS and not (self.modes['real'] or self.frozen):
+            self.leap(CREEP_S)
         if not self._busy_turns % (2 * CREEP_TURNS):
             self._wake_idlers()
 
     @property
-    def _frozen(self) -> bool:
-        return bool(self.modes['frozen']) and not self.modes['forced']
+    def frozen(self) -> bool:
+        return bool(self.modes['frozen']) and not (self.modes['unfrozen'] or self.modes['forced'])
 
     def _pass_time(self, next_s: float) -> None:
         outside = self.outside
@@ -152,7 +166,7 @@ class LiveLoop(SimLoop):
             self._wake_idlers()
         elif self.modes['real'] or next_s == math.inf:
             self._poll(min(next_s, 1.0))
-        elif self._frozen:
+        elif self.frozen:
             if not self._poll(REACTION_S) and not outside.has_jobs:
                 self._stuck_s += REACTION_S
             if self._stuck_s > STUCK_S:
@@ -161,9 +175,9 @@ class LiveLoop(SimLoop):
         elif (outside.has_jobs and not self.modes['forced']) or outside.may_react():
             began, most_s = time.monotonic(), min(next_s, REACTION_S)
             self._poll(most_s)
-            self._clock.advance(min(next_s, _on_grid(min(time.monotonic() - began, most_s))))
+            self.leap(min(next_s, _on_grid(min(time.monotonic() - began, most_s))))
         else:
-            self._clock.advance(next_s)
+            self.leap(next_s)
 
     def _wake_idlers(self) -> None:
         for idler in self._idlers:

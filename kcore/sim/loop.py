@@ -11,6 +11,7 @@ import contextlib
 import math
 import random
 import selectors
+import threading
 from collections import deque
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
@@ -79,13 +80,21 @@ class _ReadyQueue(deque[asyncio.Handle]):
     def __init__(self) -> None:
         super().__init__()
         self.held: dict[str, list[asyncio.Handle]] = {}
+        self._holding = threading.RLock()
 
     def append(self, handle: asyncio.Handle) -> None:
-        held = self.held.get(host_of(handle)) if self.held else None
-        if held is None:
-            super().append(handle)
-        else:
-            held.append(handle)
+        if self.held:
+            with self._holding:
+                if (held := self.held.get(host_of(handle))) is not None:
+                    held.append(handle)
+                    return
+        super().append(handle)
+
+    def release(self, host: str) -> None:
+        """Queue the callbacks that were put aside, before any that another thread is adding for this host."""
+        with self._holding:
+            self.extend(self.held.get(host, ()))
+            self.held.pop(host, None)
 
     def take(self) -> list[asyncio.Handle]:
         """Remove and return the callbacks that are queued now. Those of a paused host are put aside instead."""
@@ -145,8 +154,7 @@ class SimLoop(asyncio.SelectorEventLoop):
 
     def resume(self, host: str) -> None:
         """Run what waited, in its order; fine when `host` is not paused."""
-        for handle in self._ready.held.pop(host, ()):
-            self._ready.append(handle)
+        self._ready.release(host)
 
     def is_paused(self, host: str) -> bool:
         return host in self._ready.held
