@@ -12,7 +12,8 @@ import os
 import shlex
 import sys
 from collections.abc import Callable, Generator, Iterator
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, contextmanager
+from datetime import UTC, datetime
 from functools import cache
 from typing import Any
 
@@ -40,15 +41,24 @@ def _testing() -> Any:
     return kctl.testing
 
 
+def moment(text: str) -> datetime:
+    """Parse a time in ISO 8601. Without a time zone it is local."""
+    return datetime.fromisoformat(text).astimezone(UTC)
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup('kubeling')
     group.addoption('--kubeling-seed', type=int, metavar='N', help='Seed of test clusters; default: random.')
+    group.addoption(
+        '--kubeling-start', type=moment, metavar='TIME', help='Start of clusters with patch_time; default: now.'
+    )
     group.addoption('--kubeling-pods', choices=('simulated', 'process'), help='Default kind of pods of the fixtures.')
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line('markers', 'kubeling(**options): options of the fixture `cluster`; runs an async test')
     SEEDS.choose(config.getoption('kubeling_seed'))
+    SEEDS.start = config.getoption('kubeling_start')
 
 
 @pytest.hookimpl(trylast=True)
@@ -142,10 +152,26 @@ def _kubeling_runner(request: pytest.FixtureRequest) -> Iterator[Any]:
 
 
 def _makes_cluster(function: Any) -> bool:
-    """Whether the test's own code names `Cluster`."""
-    module, function = sys.modules.get('kctl.testing'), inspect.unwrap(function)
-    names = function.__code__.co_names if module and hasattr(function, '__code__') else ()
-    return any(function.__globals__.get(name) is getattr(module, 'Cluster', ...) for name in names)
+    """Whether the test's own code names `Cluster`, directly or through a module."""
+    testing, function = sys.modules.get('kctl.testing'), inspect.unwrap(function)
+    if not hasattr(function, '__code__'):
+        return False
+    names = function.__code__.co_names
+    if {'kubeling', 'kubeling.testing'} & {*names} and 'Cluster' in names:  # its module may not be imported yet
+        return True
+    values = [function.__globals__.get(name) for name in names] if testing else []
+    values += [vars(module).get('Cluster') for module in values if inspect.ismodule(module) and 'Cluster' in names]
+    return any(value is getattr(testing, 'Cluster', ...) for value in values)
+
+
+@contextmanager
+def _on_foreign_loop(is_async: bool) -> Iterator[None]:
+    """Let `Cluster()` know that it would get real time by accident."""
+    before, SEEDS.on_foreign_loop = SEEDS.on_foreign_loop, is_async
+    try:
+        yield
+    finally:
+        SEEDS.on_foreign_loop = before
 
 
 @_hook(tryfirst=True)
@@ -164,14 +190,29 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @_hook(wrapper=True, tryfirst=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
+    __tracebackhide__ = True
+    is_async = isinstance(item, pytest.Function) and inspect.iscoroutinefunction(item.obj)
+    with _on_foreign_loop(is_async and _TEST not in item.stash):
+        return (yield)
+
+
+@_hook(wrapper=True, tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
     __tracebackhide__ = True
-    if (test := pyfuncitem.stash.get(_TEST, None)) is None:
+    runner: Any = pyfuncitem.funcargs.get(_RUNNER)
+    if runner is None:
         return (yield)
-    runner: Any = pyfuncitem.funcargs[_RUNNER]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(pyfuncitem, 'obj', lambda **arguments: runner.run(test(**arguments)))
-        return (yield)
+        if test := pyfuncitem.stash.get(_TEST, None):
+            patch.setattr(pyfuncitem, 'obj', lambda **arguments: runner.run(test(**arguments)))
+        result = yield
+
+    async def end() -> None:
+        _testing().core.end_test(runner.loop, None)
+
+    runner.run(end())
+    return result
 
 
 @_hook(wrapper=True, tryfirst=True)
@@ -181,7 +222,8 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Ge
     name = _RUNNER if fixturedef.scope == 'function' else '_kubeling_shared_runner'
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
     if not is_async or name not in request.fixturenames:
-        return (yield)
+        with _on_foreign_loop(is_async):
+            return (yield)
     runner = request.getfixturevalue(name)
     if inspect.ismethod(function) and isinstance(request.instance, type(function.__self__)):
         function = function.__func__.__get__(request.instance)
@@ -199,17 +241,34 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Ge
         return (yield)
 
 
-# --- seeds
+# --- reports
+
+
+def _hide_plumbing(excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+    errors = sys.modules.get('kctl.testing.errors')
+    if errors and (own := errors.own_frames(excinfo.value, excinfo.tb)):
+        excinfo.traceback = type(excinfo.traceback)(own)
 
 
 @_hook(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    if call.excinfo is not None:
+        runner = (getattr(item, 'funcargs', None) or {}).get(_RUNNER)
+        if runner is not None and call.when != 'teardown':
+            _testing().core.end_test(runner.loop, call.excinfo.value)
+        if not item.config.getoption('fulltrace', False):
+            _hide_plumbing(call.excinfo)
     report = yield
     if report.failed and (SEEDS.drawn or '_kubeling_shared_runner' in getattr(item, 'fixturenames', ())):
         test = f'{os.path.relpath(item.path, item.config.invocation_params.dir)}::{item.nodeid.partition("::")[2]}'
-        words = ['pytest', test, f'--kubeling-seed={SEEDS.first}']
+        title, words = f'Kubeling seed {SEEDS.first}', ['pytest', test, f'--kubeling-seed={SEEDS.first}']
+        if SEEDS.start:
+            start = SEEDS.start.isoformat().replace('+00:00', 'Z')
+            title, words = f'{title}, start {start}', [*words, f'--kubeling-start={start}']
         if pods := item.config.getoption('kubeling_pods'):
             words.append(f'--kubeling-pods={pods}')
         add = getattr(report.longrepr, 'addsection', lambda *section: report.sections.append(section))
-        add(f'Kubeling seed {SEEDS.first}', f'replay: {shlex.join(words)}')
+        add(title, f'replay: {shlex.join(words)}')
     return report

@@ -1,14 +1,19 @@
-"""The default seeds of test clusters. The pytest plugin sets them without importing the cluster."""
+"""What the pytest plugin tells test clusters without importing them: their seeds, their start, and their loop."""
 
 from __future__ import annotations
 
 import random
+from datetime import UTC, datetime
 
 
 class Seeds:
     """The clusters of one test get consecutive numbers."""
 
     def __init__(self) -> None:
+        self.start: datetime | None = None
+        """The start of clusters with `patch_time`, once one has asked for it."""
+        self.on_foreign_loop = False
+        """An async test or fixture runs on the event loop of another plugin."""
         self.choose(None)
         self.rewind()
 
@@ -21,6 +26,11 @@ class Seeds:
     def draw(self) -> int:
         self.drawn += 1
         return self.first + self.drawn - 1
+
+    def present(self) -> datetime:
+        """The time of the first call. It stays the same, so that one value replays every test."""
+        self.start = self.start or datetime.now(UTC).replace(microsecond=0)
+        return self.start
 
 
 SEEDS = Seeds()

@@ -23,6 +23,7 @@ from typing import Any, NoReturn
 
 import psutil
 
+from kcore import imports
 from kcore.env import Env
 from kcore.tasks import causes
 from kctl.local import cluster, clusters, environment, launch, lock, up
@@ -147,7 +148,8 @@ def _processes(layout: Layout, env: Env) -> Iterator[Path]:
 
 @contextmanager
 def _simulated(layout: Layout) -> Iterator[Path]:
-    from kctl.testing import Cluster  # noqa: PLC0415 — imports every component
+    with imports.quickly():
+        from kctl.testing import Cluster  # noqa: PLC0415 — imports every component
 
     tempfile.tempdir = str(layout.data)
     layout.log('cluster').parent.mkdir()

@@ -9,6 +9,7 @@ from kctl.testing import (
     Container,
     LocalCluster,
     Snapshot,
+    SyncCluster,
     UsageError,
     Write,
     local_cluster,
@@ -16,6 +17,6 @@ from kctl.testing import (
 )
 
 __all__ = [
-    'Call', 'Calls', 'Cluster', 'ClusterFailed', 'CommandFailed', 'Container', 'LocalCluster', 'Snapshot', 'UsageError',
-    'Write', 'local_cluster', 'run',
+    'Call', 'Calls', 'Cluster', 'ClusterFailed', 'CommandFailed', 'Container', 'LocalCluster', 'Snapshot',
+    'SyncCluster', 'UsageError', 'Write', 'local_cluster', 'run',
 ]  # fmt: skip

@@ -56,7 +56,8 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'kctl.machines.sealing': 'keys must be secret, so they cannot come from a seed',
     'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',
     'kctl.api.gateway': 'its token must be secret',
-    'kctl.testing': 'it makes the Env of each component, and draws the seeds',
+    'kctl.testing': 'it makes the Env of each component',
+    'kctl.seeds': 'it draws the seeds and the start time, from which each Env is made',
     'kctl.api.jointokens': 'a join token must be secret, so no seed may bring it back',
 }
 PURE = (

@@ -1,16 +1,14 @@
 """A whole Kubernetes inside a test, with time and faults under control. See docs/testing-your-operator.md."""
 
-from kcore import imports
-
-with imports.quickly():
-    from kctl.testing.calls import Call, Calls
-    from kctl.testing.core import Cluster
-    from kctl.testing.errors import ClusterFailed, UsageError
-    from kctl.testing.journal import Write
-    from kctl.testing.local import CommandFailed, LocalCluster, local_cluster
-    from kctl.testing.parts import Snapshot
-    from kctl.testing.runner import run
-    from knode.runtime.scripts import Container
+from kctl.testing.calls import Call, Calls
+from kctl.testing.core import Cluster
+from kctl.testing.errors import ClusterFailed, CommandFailed, UsageError
+from kctl.testing.journal import Write
+from kctl.testing.local import LocalCluster, local_cluster
+from kctl.testing.parts import Snapshot
+from kctl.testing.runner import run
+from kctl.testing.synchronous import SyncCluster
+from knode.runtime.scripts import Container
 
 cluster = local_cluster
 """Its name in release 0.2.0."""
@@ -24,6 +22,7 @@ __all__ = [
     'Container',
     'LocalCluster',
     'Snapshot',
+    'SyncCluster',
     'UsageError',
     'Write',
     'cluster',

@@ -8,13 +8,15 @@ from contextlib import asynccontextmanager, contextmanager
 from fnmatch import fnmatchcase
 from typing import Any, Unpack
 
-from kclient.informer import Informer
-from kcore.meta.objects import Obj, deleting, uid_of
+from kcore.meta.objects import Obj, deleting, name_of, namespace_of, uid_of
+from kcore.meta.selectors import parse_label_selector
 from kctl.testing.calls import Calls, Filter, match_of
 from kctl.testing.clock import Duration, seconds
-from kctl.testing.errors import UsageError
-from kctl.testing.expectation import Condition, Expectation, describe
+from kctl.testing.diagnosis import Diagnosis
+from kctl.testing.errors import UsageError, as_usage
+from kctl.testing.expectation import DELETED, EXISTS, Condition, Expectation, Wanted, describe
 from kctl.testing.journal import CHATTER, Journal, Write, parse_key
+from kctl.testing.mistakes import awaited, entered
 from kctl.testing.objects import Objects
 
 Target = str | Callable[[], Any]
@@ -31,6 +33,10 @@ class Assertions(Objects):
 
     _journal: Journal
 
+    def allow_unmatched(self, *names: str) -> None:
+        """Let these targets, selectors, conditions or other names match nothing in this test. `'*'` allows all."""
+        self._ledger.allowed.update(names)
+
     @property
     def writes(self) -> list[Write]:
         """All stored changes since the start, in order, without heartbeats."""
@@ -39,8 +45,9 @@ class Assertions(Objects):
     @property
     def calls(self) -> Calls:
         """All requests for resources, except those of the cluster's components and of the test's helpers."""
-        return Calls(self._journal.calls)
+        return Calls(self._journal.calls, self._names.requests_by_the_end)
 
+    @awaited
     async def eventually(
         self, target: Target, condition: Condition = 'exists', *, within: Duration = '60s', selector: str = '',
         namespace: str | None = None,
@@ -53,11 +60,13 @@ class Assertions(Objects):
         __tracebackhide__ = True
         seen, limit_s = Expectation(), seconds(within)
         if not await self.clock.wait(self._until(seen, target, condition, (selector, namespace), every=True), limit_s):
-            raise AssertionError(
-                f'{_title(target, condition)} was not met within {limit_s:g}s\n{seen}{self._warnings()}'
-            )
+            cause = await self._diagnose(seen)
+            raise AssertionError(f'{_title(target, condition)} was not met within {limit_s:g}s\n{seen}{cause}')
+        if seen.wanted and not seen.objects:
+            self._names.target(str(target), *seen.wanted)
         return seen.value
 
+    @awaited
     async def never(
         self, target: Target, condition: Condition = 'exists', *, within: Duration = '60s', selector: str = '',
         namespace: str | None = None,
@@ -69,21 +78,31 @@ class Assertions(Objects):
             if await self.clock.wait(self._until(seen, target, condition, (selector, namespace), every=False), limit_s):
                 after_s = self.clock.monotonic() - began
                 raise AssertionError(f'{_title(target, condition)} was met after {after_s:.1f}s\n{seen}')
-        if isinstance(target, str) and seen.objects is None:
-            raise AssertionError(f'{target} could not be read within {limit_s:g}s')
+        if not seen.checks:
+            raise AssertionError(f'{_title(target, condition)} could not be checked within {limit_s:g}s')
+        if seen.wanted is None:
+            return
+        if condition in EXISTS:  # the one assertion that is meant for objects that do not exist
+            self._names.namespace(seen.wanted.namespace)
+            return
+        self._names.target(str(target), *seen.wanted)
+        if callable(condition):
+            for key in dict.fromkeys(seen.missing_keys or ()):
+                self._names.key(seen.wanted.resource, key)
+        elif condition.lower() not in DELETED:
+            self._names.condition(seen.wanted.resource, condition)
 
     async def _until(
         self, seen: Expectation, target: Target, condition: Condition, scope: tuple[str, str | None], *, every: bool
     ) -> None:
+        selector, namespace = scope
         if isinstance(target, str):
-            resource, name, namespace = await self._locate(target, scope[1])
-            named = f'metadata.name={name}' if name else ''
-            informer = Informer(
-                self._tester, resource, namespace=namespace, label_selector=scope[0], field_selector=named
-            )
-            await seen.follow(informer, condition, named=bool(name), every=every)
+            with as_usage():
+                parse_label_selector(selector)
+            seen.wanted = Wanted(*await self._locate(target, namespace), selector)
+            await seen.follow(self._tester, seen.wanted, condition, every=every)
             return
-        if not callable(target) or condition != 'exists':
+        if not callable(target) or condition != 'exists' or selector or namespace:
             raise UsageError('pass "KIND/NAME" and a condition, or only a function')
 
         async def check() -> Any:
@@ -92,17 +111,18 @@ class Assertions(Objects):
 
         await self.clock.poll(check)
 
-    def _warnings(self) -> str:
-        entries = sorted(
-            self._parts.api.server.cache.resource('/registry/events/').entries.values(), key=lambda e: e.rv
-        )
-        lines = [
-            f'\n  {about.get("kind")}/{about.get("name")}: {e.get("reason")}: {e.get("message")}'
-            for e in (entry.obj for entry in entries)
-            if e.get('type') != 'Normal' and (about := e.get('involvedObject'))
-        ]
-        return f'\nlatest warning events:{"".join(lines[-LINES_SHOWN:])}' if lines else ''
+    async def _diagnose(self, seen: Expectation | None = None) -> str:
+        diagnosis = Diagnosis(self._parts.api.server.cache, self._read)
+        if seen is None or (wanted := seen.wanted) is None:
+            return await diagnosis.of(diagnosis.troubled_pods(self._namespace), self.clock)
+        if seen.unmet:
+            unmet = [(wanted.resource, namespace_of(obj) or None, name_of(obj)) for obj in seen.unmet]
+            return await diagnosis.of(unmet, self.clock)
+        absence = self._names.absence(*wanted)
+        named = [(wanted.resource, wanted.namespace, wanted.name)] if wanted.name else []
+        return f'\n{absence}'.rstrip() + await diagnosis.of(named, self.clock)
 
+    @awaited
     async def settles(
         self, target: str = '', *, quiet: Duration = '30s', within: Duration = '5m', max_writes: int = 100,
         namespace: str | None = None,
@@ -129,6 +149,10 @@ class Assertions(Objects):
                 if (took_s := self.clock.monotonic() - began) > within_s or max(counts.values()) > max_writes:
                     lines = ''.join(f'\n{n:6} {name}' for name, n in counts.most_common(LINES_SHOWN))
                     raise AssertionError(f'{target or "the cluster"} did not settle; writes in {took_s:.1f}s:{lines}')
+        if target:
+            self._names.target(target, *await self._locate(target, namespace))
+        else:
+            self._names.namespace(namespace)
 
     async def _concerning(self, target: str, namespace: str | None) -> Callable[[Write], bool]:
         if not target:
@@ -136,15 +160,22 @@ class Assertions(Objects):
         resource, name, scope = await self._locate(target, namespace)
         return lambda w: w.resource == resource.qualified and name in {'', w.name} and scope in {None, w.namespace}
 
+    @entered
     @contextmanager
     def record(self, **selection: Unpack[Filter]) -> Iterator[Calls]:
         """Yields a list that holds the block's matching `calls` once the block has ended."""
-        found, first, matches = Calls(), len(self._journal.calls), match_of(selection)
+        found, first, matches = (
+            Calls((), self._names.requests_by_the_end),
+            len(self._journal.calls),
+            match_of(selection),
+        )
+        self._names.requests(matches)
         try:
             yield found
         finally:
             found.extend(call for call in self._journal.calls[first:] if matches(call.request))
 
+    @entered
     @contextmanager
     def budget(self, most: int, **selection: Unpack[Filter]) -> Iterator[Calls]:
         """`record`, which fails if the block makes more calls than `most`."""
@@ -154,6 +185,7 @@ class Assertions(Objects):
         if len(found) > most:
             raise AssertionError(f'{len(found)} API calls exceed the budget of {most}:\n{found}')
 
+    @entered
     @asynccontextmanager
     async def no_leaks(self, *, within: Duration = '2m', ignore: Sequence[str] = ()) -> AsyncIterator[None]:
         """After the block, no finalizer may hold a deleted object, and no new object may remain without an owner.

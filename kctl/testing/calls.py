@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypedDict, Unpack
@@ -65,9 +65,16 @@ class Role(dict[str, Any]):
 
 
 class Calls(list[Call]):
+    def __init__(self, calls: Iterable[Call] = (), check: Callable[[Match], None] | None = None) -> None:
+        """check:  gets the selection of each `where`."""
+        super().__init__(calls)
+        self._check = check
+
     def where(self, **selection: Unpack[Filter]) -> Calls:
         matches = match_of(selection)
-        return Calls(call for call in self if matches(call.request))
+        if self._check:
+            self._check(matches)
+        return Calls((call for call in self if matches(call.request)), self._check)
 
     def role(self, name: str = 'operator') -> Role:
         """A Role if all calls stayed in one namespace, and a ClusterRole otherwise."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import math
 import re
-from collections.abc import Callable, Coroutine
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -15,6 +15,7 @@ from kcore.meta.times import parse_time
 from kcore.sim.live import LiveLoop
 from kctl import durations
 from kctl.testing.errors import UsageError, as_usage
+from kctl.testing.mistakes import Ledger, awaited, entered
 
 Duration = float | str | timedelta
 """Seconds, or text such as `90s`, `1h30m` or `7d`."""
@@ -36,7 +37,7 @@ def live_loop(purpose: str) -> LiveLoop:
     if not isinstance(loop, LiveLoop):
         raise UsageError(
             f"{purpose} needs Kubeling's event loop: mark the test with @pytest.mark.kubeling, "
-            'or call kctl.testing.run() instead of asyncio.run()'
+            'or call kubeling.testing.run() instead of asyncio.run()'
         )
     return loop
 
@@ -44,7 +45,8 @@ def live_loop(purpose: str) -> LiveLoop:
 class Clock:
     """All clusters of one event loop move together. Each has its own wall time."""
 
-    def __init__(self, start: datetime) -> None:
+    def __init__(self, start: datetime, ledger: Ledger | None = None) -> None:
+        self._ledger = ledger or Ledger()
         self._loop = asyncio.get_running_loop()
         self._live = self._loop if isinstance(self._loop, LiveLoop) else None
         self.activity = routine.Activity()
@@ -52,10 +54,26 @@ class Clock:
         """An error of a component or an operator. It ends every wait."""
         self._changed = asyncio.Event()
         self._start, self._zero = start, self._loop.time()
+        self._observers: list[Callable[[], None]] = self._live.observers if self._live else []
+        self.diagnose: Callable[[], Awaitable[str]] | None = None
+        """Explains a timeout of `run_until`."""
+
+    @contextmanager
+    def observed(self, observer: Callable[[], None]) -> Iterator[None]:
+        """During the block, call the function whenever the time has jumped."""
+        self._observers.append(observer)
+        try:
+            yield
+        finally:
+            self._observers.remove(observer)
 
     def set(self, moment: datetime) -> None:
         """Set the wall time, as an administrator would. No time passes."""
+        if moment.tzinfo is None:
+            raise UsageError(f'{moment} needs a time zone')
         self._start = moment - timedelta(seconds=self.monotonic())
+        for observer in self._observers:
+            observer()
         self.note_change()
 
     def monotonic(self) -> float:
@@ -72,6 +90,7 @@ class Clock:
     def virtual(self) -> bool:
         return self._live is not None and not self._live.modes['real']
 
+    @awaited
     async def advance(self, duration: Duration) -> None:
         """Let time pass, with all that is due on the way. In real time the control plane leaps ahead in one step."""
         loop, span_s = live_loop('advance()'), seconds(duration)
@@ -84,13 +103,15 @@ class Clock:
         self.activity.note_change()  # brings heartbeats up to date
         await loop.idle()
 
+    @awaited
     async def run_until(self, goal: datetime | str | Callable[[], Any], *, within: Duration = '24h') -> None:
         """Advance to a time, given as a datetime or in RFC 3339, or until a function returns a true value."""
         __tracebackhide__ = True
         if callable(goal):
             with self.forced():
                 if not await self.wait(self.poll(goal), seconds(within)):
-                    raise AssertionError(f'the condition of run_until() was not met within {within}')
+                    cause = await self.diagnose() if self.diagnose else ''
+                    raise AssertionError(f'the condition of run_until() was not met within {within}{cause}')
             return
         with as_usage():
             moment = parse_time(goal) if isinstance(goal, str) else goal
@@ -98,6 +119,7 @@ class Clock:
             raise UsageError(f"{moment} needs a time zone and must not be before the cluster's time, {self.now()}")
         await self.advance(moment - self.now())
 
+    @entered
     def freeze(self) -> AbstractContextManager[None]:
         """Inside the block, time passes only on request."""
         if not self.virtual:
@@ -111,6 +133,10 @@ class Clock:
     def thawed(self) -> AbstractContextManager[None]:
         return self.forced() if self._live and self._live.modes['frozen'] else nullcontext()
 
+    def unfrozen(self) -> AbstractContextManager[None]:
+        """Inside the block, virtual time passes even if it is frozen, but it still waits for threads and programs."""
+        return self._live.mode('unfrozen') if self._live else nullcontext()
+
     def fail(self, error: BaseException) -> None:
         if not self.failure.done():
             self.failure.set_result(error)
@@ -123,8 +149,7 @@ class Clock:
 
     async def wait(self, work: Coroutine[Any, Any, object], limit_s: float) -> bool:
         """Whether `work` ended in time. A frozen clock allows only what needs no time."""
-        live = self._live
-        frozen = live is not None and live.modes['frozen'] and not live.modes['forced']
+        frozen = self._live is not None and self._live.frozen
         working = tasks.start_detached('wait', work)
         limit = tasks.start_detached('limit', self._limit(0 if frozen else limit_s))
         try:

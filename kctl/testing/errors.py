@@ -4,9 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import FrameType, TracebackType
 
+from kclient.errors import ApiError
 from kcore.tasks import BadSetting
 from kctl.errors import CliError
+
+_PLUMBING = (
+    'kctl.testing.', 'kctl.pytest_plugin.', 'kclient.', 'kcore.', 'asyncio.', 'concurrent.', 'contextlib.', '_pytest.',
+    'pluggy.', 'pytest_asyncio.', 'anyio.',
+)  # fmt: skip
 
 
 class UsageError(ValueError):
@@ -17,9 +24,35 @@ class ClusterFailed(Exception):
     """A component of the cluster ended without an injected fault."""
 
 
+class CommandFailed(Exception):
+    """The message is the command's output."""
+
+
 @contextmanager
 def as_usage() -> Iterator[None]:
     try:
         yield
     except (BadSetting, CliError, ValueError) as e:
         raise UsageError(str(e)) from None
+
+
+def is_plumbing(frame: FrameType) -> bool:
+    """Whether a frame is one of those between a test's line and the fixture's answer."""
+    return f'{frame.f_globals.get("__name__")}.'.startswith(_PLUMBING)
+
+
+def own_frames(error: BaseException, traceback: TracebackType | None) -> TracebackType | None:
+    """A traceback without the plumbing. None if the fixture was not involved, or if the error is a bug in it."""
+    entries: list[TracebackType] = []
+    while traceback is not None:
+        entries.append(traceback)
+        traceback = traceback.tb_next
+    if not any(entry.tb_frame.f_globals.get('__name__', '').startswith('kctl.testing.') for entry in entries):
+        return None
+    is_assertion = isinstance(error, AssertionError) and error.args  # our own `assert`s have no message
+    is_answer = is_assertion or isinstance(error, UsageError | CommandFailed | ApiError)
+    if not is_answer and is_plumbing(entries[-1].tb_frame):
+        return None
+    for entry in reversed([entry for entry in entries if not is_plumbing(entry.tb_frame)] or entries[-1:]):
+        traceback = TracebackType(traceback, entry.tb_frame, entry.tb_lasti, entry.tb_lineno)
+    return traceback

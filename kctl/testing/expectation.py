@@ -5,24 +5,27 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
+from kclient.api import Client
 from kclient.errors import NotFound
 from kclient.informer import Informer
 from kcore import goyaml, tasks
+from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of, name_of, status_of
 from kctl.api.conditions import predicate
 from kctl.testing.clock import called
 from kctl.testing.errors import UsageError, as_usage
 
 Condition = str | Callable[..., Any]
+EXISTS, DELETED = ('exists', 'create'), ('deleted', 'delete')
 NOT_YET = (AssertionError, LookupError, NotFound)
 """A function that raises one of these counts as false."""
 OBJECTS_SHOWN = 3
 
 
 def _predicate(text: str) -> Callable[[Obj], bool]:
-    if text in {'exists', 'create'}:
+    if text in EXISTS:
         return lambda _: True
     if text.startswith(('condition=', 'jsonpath=')):
         return predicate(text)
@@ -43,27 +46,52 @@ def describe(condition: Condition) -> str:
     return 'the condition' if name == '<lambda>' else f'{name}()'
 
 
+class Wanted(NamedTuple):
+    """The objects that an assertion is about."""
+
+    resource: Resource
+    name: str
+    namespace: str | None
+    selector: str
+
+
 class Expectation:
     def __init__(self) -> None:
+        self.wanted: Wanted | None = None
+        """None if the target is a function."""
         self.value: Any = None
         """The object, the list of objects, or the function's result."""
         self.objects: list[Obj] | None = None
+        self.unmet: list[Obj] = []
+        """Those of `objects` that fail a text condition, or all of them."""
+        self.checks = 0
+        self.missing_keys: list[str] | None = []
+        """The keys for which checks raised KeyError, or None once a check of an object has ended otherwise."""
         self._error: Exception | None = None
 
     async def call(self, function: Callable[..., Any], *args: Any) -> Any:
-        self._error = None
         try:
-            return await called(function, *args)
+            result, self._error = await called(function, *args), None
         except NOT_YET as e:
-            self._error = e
-            return False
+            result, self._error = False, e
+        self.checks += 1
+        if isinstance(self._error, KeyError) and self.missing_keys is not None:
+            self.missing_keys += map(str, self._error.args[:1])
+        elif self.objects:
+            self.missing_keys = None
+        return result
 
-    async def follow(self, informer: Informer, condition: Condition, *, named: bool, every: bool) -> None:
+    async def follow(self, client: Client, wanted: Wanted, condition: Condition, *, every: bool) -> None:
         """Return when the condition holds. It is checked for each version of the objects, so none is missed.
 
         every:  a text condition must hold for all objects of a list, not only for one.
         """
         changes: asyncio.Queue[tuple[Obj | None, Obj | None]] = asyncio.Queue()
+        named = bool(wanted.name)
+        informer = Informer(
+            client, wanted.resource, namespace=wanted.namespace, label_selector=wanted.selector,
+            field_selector=f'metadata.name={wanted.name}' * named,
+        )  # fmt: skip
         holds = self._check(condition, named=named, every=every)
         running = tasks.start_detached('assertion', informer.run())
         try:
@@ -75,6 +103,7 @@ class Expectation:
                 self.value = next(iter(self.objects), None) if named else self.objects
                 if await self.call(holds, self.objects):
                     return
+                self.unmet = [obj for obj in self.objects if callable(condition) or not holds([obj])]
                 old, new = await changes.get()
                 if new is not None:
                     state[key_of(new)] = new
@@ -86,7 +115,7 @@ class Expectation:
     def _check(self, condition: Condition, *, named: bool, every: bool) -> Callable[[list[Obj]], Any]:
         if callable(condition):
             return (lambda found: found and condition(found[0])) if named else condition
-        if condition.lower() in {'deleted', 'delete'}:
+        if condition.lower() in DELETED:
             return lambda found: not found
         with as_usage():
             holds = _predicate(condition)
@@ -98,7 +127,7 @@ class Expectation:
             return '\n'.join(lines or [f'the last check returned {self.value!r}'])
         if len(self.objects) != 1:
             lines.append(f'{len(self.objects)} objects match' if self.objects else 'no such object exists')
-        for obj in self.objects[:OBJECTS_SHOWN]:
+        for obj in (self.unmet or self.objects)[:OBJECTS_SHOWN]:
             held = {k: obj['metadata'][k] for k in ('deletionTimestamp', 'finalizers') if k in obj['metadata']}
             lines.append(goyaml.dump({name_of(obj): {**held, 'status': status_of(obj)}}).rstrip())
         return '\n'.join(lines)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Self, Unpack
 
 from kapi.faults.engine import Faults
-from kapi.faults.rule import Rule, WatchFault
+from kapi.faults.rule import Match, Rule, WatchFault
 from kapi.server.service import ApiServer
 from kctl.testing.calls import Filter, match_of
 from kctl.testing.clock import Duration, seconds
@@ -36,8 +36,8 @@ class Fault:
 class ApiFaults:
     """Rules apply to every client, the built-in controllers included, but not to helpers such as `cluster.get`."""
 
-    def __init__(self, server: Callable[[], ApiServer]) -> None:
-        self._server = server
+    def __init__(self, server: Callable[[], ApiServer], check: Callable[[Match], None] = lambda _: None) -> None:
+        self._server, self._check = server, check
         self._added: list[Fault] = []
 
     def add(
@@ -48,7 +48,7 @@ class ApiFaults:
         server = self._server()
         with as_usage():
             rule = Rule(match_of(selection), status, applied, seconds(delay), watch, probability, skip, count)
-            rule.match.check_names(kind.resource for kind in server.catalog)
+        self._check(rule.match)
         server.faults.add(rule)
         self._added.append(Fault(server.faults, rule))
         return self._added[-1]

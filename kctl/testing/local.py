@@ -16,12 +16,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from kctl.testing.errors import CommandFailed
+
 WORD_S = 120.0
 """Longest time for one command."""
-
-
-class CommandFailed(Exception):
-    """The message is the command's output."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import builtins
 import os
+import shutil
+import subprocess
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 import orjson
@@ -19,6 +22,8 @@ from kcore.meta.objects import Obj, condition_is, name_of
 from kctl.api import discovery, manifests
 from kctl.testing.clock import Clock
 from kctl.testing.errors import UsageError, as_usage
+from kctl.testing.mistakes import Ledger, awaited
+from kctl.testing.names import Names
 from kctl.testing.parts import Parts
 
 Source = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Any]
@@ -26,6 +31,7 @@ FIELD_MANAGER = 'kubeling-test'
 FIRST = ('CustomResourceDefinition', 'Namespace', 'ServiceAccount', 'PriorityClass', 'RuntimeClass')
 """Kinds that the API server wants to exist before objects refer to them."""
 PREPARE_S = 30.0
+KUSTOMIZATIONS = ('kustomization.yaml', 'kustomization.yml', 'Kustomization')
 
 
 def _documents(source: Source) -> Iterator[Obj]:
@@ -36,12 +42,30 @@ def _documents(source: Source) -> Iterator[Obj]:
     elif isinstance(source, str | os.PathLike):
         if not os.fspath(source):
             raise UsageError('an empty string names no manifest')
-        if not (read := manifests.read([os.fspath(source)], recursive=True)):
+        if not (read := _read(os.fspath(source))):
             raise UsageError(f'{source} has no objects')
         found = iter(read)
     else:
         return (document for item in source for document in _documents(item))
     return (manifest.obj for manifest in found)
+
+
+def _read(source: str) -> list[manifests.Manifest]:
+    path = Path(source)
+    if path.name in KUSTOMIZATIONS and path.is_file():
+        path = path.parent
+    found = sorted(file.parent for name in KUSTOMIZATIONS if path.is_dir() for file in path.rglob(name))
+    if not found:
+        return manifests.read([source], recursive=True)
+    if path not in found:
+        raise UsageError(f'{source} contains kustomizations; pass the directory of one, such as {found[0]}')
+    if not (kubectl := shutil.which('kubectl')):
+        raise UsageError(f'{source} is a kustomization, which needs kubectl on the PATH')
+    # It blocks the event loop, so that no virtual time passes. kustomize does not ask the cluster.
+    done = subprocess.run([kubectl, 'kustomize', path], capture_output=True, check=False)  # noqa: S603
+    if done.returncode:
+        raise UsageError(f'kubectl kustomize {path}: {done.stderr.decode(errors="replace").strip()}')
+    return list(manifests.parse(done.stdout, source))
 
 
 class Objects:
@@ -50,11 +74,14 @@ class Objects:
     clock: Clock
     _tester: Client
     _parts: Parts
+    _ledger: Ledger
+    _names: Names
     _namespace: str
     _known: tuple[object, discovery.Catalog] | None = None
 
+    @awaited
     async def apply(self, *sources: Source, namespace: str | None = None) -> builtins.list[Obj]:
-        """Server-side apply of files, directories, YAML text or dicts. Returns the stored objects in their order."""
+        """Server-side apply of files, directories, kustomizations, YAML text or dicts. Returns the stored objects."""
         with as_usage():
             documents = builtins.list(_documents(sources))
         ranks = [FIRST.index(d['kind']) if d['kind'] in FIRST else len(FIRST) for d in documents]
@@ -100,18 +127,22 @@ class Objects:
             status = (await self._tester.get(resource, name)).get('status')
             raise AssertionError(f'{resource.kind} {name} was not usable after {PREPARE_S:g}s: {status}')
 
+    @awaited
     async def get(self, target: str, *, namespace: str | None = None) -> Obj:
-        """Raises `kclient.errors.NotFound`."""
+        """Raises `kubeling.client.NotFound`."""
         return await self._tester.get(*await self._one(target, namespace))
 
+    @awaited
     async def list(self, kind: str, *, selector: str = '', namespace: str | None = None) -> builtins.list[Obj]:
         """namespace:  `*` for all."""
         resource, name, scope = await self._locate(kind, namespace)
+        self._names.namespace(scope)
         named = f'metadata.name={name}' if name else ''
         return builtins.list(
             (await self._tester.list(resource, scope, label_selector=selector, field_selector=named)).items
         )
 
+    @awaited
     async def patch(
         self, target: str, patch: Any, *, namespace: str | None = None, subresource: str | None = None,
         type: PatchKind = 'merge',
@@ -119,11 +150,13 @@ class Objects:
         resource, name, scope = await self._one(target, namespace)
         return await self._tester.patch(resource, name, patch, scope, kind=type, subresource=subresource)
 
+    @awaited
     async def delete(self, target: str, *, namespace: str | None = None, grace_period: int | None = None) -> None:
         """Dependents are deleted in the background, as with kubectl. It does not wait for finalizers."""
         where = await self._one(target, namespace)
         await self._tester.delete(*where, grace_period_s=grace_period, propagation='Background')
 
+    @awaited
     async def logs(self, pod: str, *, container: str = '', previous: bool = False, namespace: str | None = None) -> str:
         await self._parts.catch_up()
         resource, name, scope = await self._one(pod if '/' in pod else f'pod/{pod}', namespace)
@@ -146,6 +179,8 @@ class Objects:
 
     async def _locate(self, target: str, namespace: str | None) -> tuple[Resource, str, str | None]:
         (kind, _, name), catalog = target.partition('/'), await self._catalog()
+        if target.endswith('/'):
+            raise UsageError(f'{target!r} has an empty name; write {kind!r} for all objects of the kind')
         with as_usage():
             resource = catalog.find(kind).resource
         return resource, name, (namespace or self._namespace) if resource.namespaced and namespace != '*' else None

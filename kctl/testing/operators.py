@@ -21,9 +21,9 @@ from kcore.sim.live import LiveLoop
 from kcore.sim.loop import HOST
 from kctl.local.environment import variables
 from kctl.testing.clock import Clock
-from kctl.testing.errors import UsageError
-from kctl.testing.local import CommandFailed
+from kctl.testing.errors import CommandFailed, UsageError
 from kctl.testing.machine import cancel, end_tasks
+from kctl.testing.portal import FromThread, Portal
 
 STOP_S = 10.0
 """The time that a program or a blocking function has to end."""
@@ -33,7 +33,7 @@ def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]
     """offers:  the values for parameters with these names. options:  further keyword arguments."""
     is_file = isinstance(operator, str | os.PathLike) and os.fspath(operator).endswith('.py')
     if is_file or isinstance(operator, ModuleType) or type(operator).__module__.startswith('kopf.'):
-        from kctl.testing import kopf  # noqa: PLC0415 — kopf is optional
+        from kctl.testing.clients import kopf  # noqa: PLC0415 — kopf is optional
 
         return kopf.operate(kopf.registry_of(operator), offers['kubeconfig'], options)
     if inspect.iscoroutine(operator):
@@ -52,6 +52,8 @@ def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]
         raise UsageError(f'run(): {e}; it fills in the parameters {", ".join(offers)} and stop') from None
     if inspect.iscoroutinefunction(operator):
         return operator(**arguments)  # type: ignore[no-any-return]
+    if 'cluster' in needed and 'cluster' not in options:
+        arguments['cluster'] = Portal(offers['cluster'], FromThread(asyncio.get_running_loop()))
     return _blocking(partial(operator, **arguments), stop)
 
 
@@ -73,7 +75,7 @@ async def running(main: Coroutine[Any, Any, object], clock: Clock) -> AsyncItera
         clock.raise_failure()
         yield
     finally:
-        with clock.thawed():
+        with clock.unfrozen():
             await cancel(task)
             await end_tasks(host)
         await asyncio.sleep(0)

@@ -18,6 +18,7 @@ from kctl.testing.control import Api, Manager
 from kctl.testing.errors import ClusterFailed
 from kctl.testing.machine import Machine
 from kctl.testing.nodes import Node, ProcessNode, SavedNode, SimulatedNode
+from kctl.testing.seen import Seen
 from kctl.testing.shape import Shape
 from kctl.testing.stores import MemoryStore, Store
 from kctl.testing.world import World
@@ -39,6 +40,7 @@ class Snapshot:
     nodes: Mapping[str, SavedNode] = field(repr=False)
     programs: Mapping[str, Program] = field(repr=False)
     namespace: str = 'default'
+    seen: Seen = field(default_factory=Seen, repr=False)
 
 
 class Machines(dict[str, M]):
@@ -108,13 +110,14 @@ class Parts:
         wanted = (key.format(namespace) for name, key in keys.items() if self.manager.config.wants(name))
         return all(self.api.server.cache.peek(f'/registry/{key}') for key in wanted)
 
-    def save(self, namespace: str) -> Snapshot:
+    def save(self, namespace: str, seen: Seen) -> Snapshot:
         world, nowhere = self._world, Env.sim(0)
         cache = Cache(MemoryStorage(urlsplit(''), nowhere), nowhere)
         cache.copy_from(self.api.server.cache)
         return Snapshot(
             world.clock.now(), world.site.simulated_shape(), cache, {n: s.save() for n, s in self.stores.items()},
             {name: node.save(cache) for name, node in self.nodes.items()}, dict(world.programs), namespace,
+            Seen().update(seen),
         )  # fmt: skip
 
     async def close(self) -> None:

@@ -1,28 +1,22 @@
-"""The event loop of test clusters, and access to them from synchronous code."""
+"""The event loop of test clusters."""
 
 from __future__ import annotations
 
 import asyncio
-import functools
-import inspect
-import os
 import signal
 import threading
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
+from collections.abc import Coroutine, Iterator
+from contextlib import contextmanager
 from types import FrameType
 from typing import Any, TypeVar
 
 from kcore.sim.live import LiveLoop
 from kcore.sim.loop import HOST
 from kcore.sim.outside import JOB_S
-from kctl.testing.clock import Clock, called
-from kctl.testing.faults import ApiFaults
-from kctl.testing.machine import Machine, cancel
-from kctl.testing.parts import Machines
+from kctl.testing.machine import cancel
+from kctl.testing.portal import FromThread, Portal
 
 T = TypeVar('T')
-_REMOTE = (Clock, ApiFaults, Machine, AbstractContextManager, AbstractAsyncContextManager)
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
@@ -45,7 +39,7 @@ class Runner:
     def run(self, main: Coroutine[Any, Any, T]) -> T:
         __tracebackhide__ = True
         if threading.get_ident() != self._owner or asyncio._get_running_loop() is not None:
-            return asyncio.run_coroutine_threadsafe(main, self.loop).result()
+            return FromThread(self.loop).run(main)
         self._stop_thread()
         started: list[asyncio.Task[Any]] = []
 
@@ -105,50 +99,3 @@ class Runner:
         self._stop_thread()
         self._runner.get_loop()
         self._runner.close()
-
-
-class Portal:
-    """An object of the runner's loop. On that loop it is unchanged. Elsewhere its methods block and need no `await`."""
-
-    def __init__(self, target: Any, runner: Runner) -> None:
-        vars(self).update(_target=target, _runner=runner)
-
-    def __getattr__(self, name: str) -> Any:
-        value = getattr(self._target, name)
-        if asyncio._get_running_loop() is self._runner.loop:
-            return value
-        return functools.partial(self._call, value) if inspect.ismethod(value) else self._wrapped(value)
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        setattr(self._target, name, value)
-
-    def __repr__(self) -> str:
-        return repr(self._target)
-
-    def __enter__(self) -> Any:
-        return self._call(getattr(self._target, '__aenter__', None) or self._target.__enter__)
-
-    def __exit__(self, *error: object) -> Any:
-        __tracebackhide__ = True
-        return self._call(getattr(self._target, '__aexit__', None) or self._target.__exit__, *error)
-
-    def _call(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        __tracebackhide__ = True
-        if asyncio._get_running_loop() is self._runner.loop:
-            return method(*args, **options)
-        if method.__name__ in {'eventually', 'never', 'run_until'}:  # their functions may block, or use this portal
-            args, options = tuple(map(_off_loop, args)), {name: _off_loop(value) for name, value in options.items()}
-        return self._wrapped(self._runner.run(called(functools.partial(method, *args, **options))))
-
-    def _wrapped(self, value: Any) -> Any:
-        if isinstance(value, Machines):
-            return Machines({name: self._wrapped(machine) for name, machine in value.items()})
-        return (
-            Portal(value, self._runner) if isinstance(value, _REMOTE) and not isinstance(value, os.PathLike) else value
-        )
-
-
-def _off_loop(value: Any) -> Any:
-    if not callable(value) or inspect.iscoroutinefunction(value):
-        return value
-    return functools.wraps(value)(functools.partial(asyncio.to_thread, value))

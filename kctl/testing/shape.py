@@ -21,6 +21,7 @@ class Shape:
     start: datetime | None = None
     skip_idle: bool = True
     settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    patch_time: bool = False
 
     def __post_init__(self) -> None:
         problems = {

@@ -23,6 +23,7 @@ from kcore.env.net import ProtocolFactory, RealNetwork
 from kcore.network import http
 from kcore.sim.net import SimNetwork, Switch, pool_options
 from kctl.testing.clock import Clock
+from kctl.testing.mistakes import Ledger, awaited
 from kctl.testing.shape import Shape
 from kctl.testing.site import API, Site
 from knode.runtime.scripts import Program
@@ -52,9 +53,14 @@ class World:
             lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)),
         )  # fmt: skip
 
-    def client(self, env: Env, token: str, user_agent: str) -> Client:
+    def client(self, env: Env, token: str, user_agent: str, ledger: Ledger | None = None) -> Client:
+        """ledger:  for the clients of the test itself."""
         config = ClientConfig((f'http://{API[0]}:{API[1]}',), ca_data=self.site.authority, token=token)
-        return _Client(config, env, user_agent=user_agent)
+        if ledger is None:
+            return _Client(config, env, user_agent=user_agent)
+        client = _TestsClient(config, env, user_agent=user_agent)
+        client._ledger = ledger
+        return client
 
     def is_simulated(self, host: str) -> bool:
         try:
@@ -70,6 +76,13 @@ class _Client(Client):
     def watch(self, *args: Any, timeout_s: float | None = None, **options: Any) -> AsyncGenerator[WatchEvent, None]:
         """Renewing all watches every few minutes would be most of the work of a virtual day."""
         return super().watch(*args, timeout_s=WATCH_S if timeout_s is None else timeout_s, **options)
+
+
+class _TestsClient(_Client):
+    _ledger: Ledger
+    get, list, create = awaited(Client.get), awaited(Client.list), awaited(Client.create)
+    update, patch, request = awaited(Client.update), awaited(Client.patch), awaited(Client.request)
+    delete, delete_collection = awaited(Client.delete), awaited(Client.delete_collection)
 
 
 class InlineDisk(RealDisk):

@@ -215,6 +215,7 @@ async def test_a_member_without_agents_exports_by_node_ports_or_load_balancer(cl
         await a.eventually('svcim/web', lambda found: [port['port'] for port in found['spec']['ports']] == [80, 81])
         await a.delete('svcex/web')
         await joining.leave(cluster.client, 'plain')
+        plain.allow_unmatched('federation.kubeling.dev/hub')  # it has imported no endpoints
         for member in (a, plain):
             for kind in ('svc', 'svcim', 'endpointslices'):
                 await member.eventually(kind, 'deleted', selector='federation.kubeling.dev/hub')

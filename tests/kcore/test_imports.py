@@ -82,12 +82,12 @@ UNUSED = {
     'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography kapi',
     'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'kapi kcontrol kstore knode.pods',
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
-    'kctl.testing': 'kstore h2 jsonschema_rs',
+    'kctl.testing': 'time_machine kstore h2 jsonschema_rs',
 }
 REPORT = """
 import sys
 print(*sys.modules)
-if 'aiohttp' in sys.modules and 'kctl.local.up' not in sys.modules:
+if 'aiohttp' in sys.modules and not {'kctl.local.up', 'kctl.testing'} & sys.modules.keys():
     assert not sys.modules['aiohttp.connector']._SSL_CONTEXT_VERIFIED.get_ca_certs()
 """
 

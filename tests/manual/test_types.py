@@ -20,8 +20,6 @@ EXCERPTS = ("TYPES['flexVolume']", "{\n    ('apps', 'deployments')")
 def test_the_python_examples_of_the_manual_pass_strict_type_checking(tmp_path: Path) -> None:
     """A block that begins with `# NAME.py` starts that file. Any other block continues the file before it."""
     for page in PAGES:
-        if page.name == 'testing-your-operator.md':
-            continue
         file = tmp_path / f'{re.sub(r"[^a-z]", "_", name(page).lower())}.py'
         for code in blocks(page.read_text(), 'python'):
             if named := re.match(r'# (\w+\.py)\n', code):

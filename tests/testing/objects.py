@@ -42,3 +42,15 @@ AUTOSCALER = obj(
 async def set_load(cluster, cpu: str) -> None:
     for found in await cluster.list('pods', selector='app=web'):
         await cluster.patch(f'pod/{found["metadata"]["name"]}', {'metadata': script(cpu=cpu)})
+
+
+SITES = obj(
+    'CustomResourceDefinition', 'sites.example.com', 'apiextensions.k8s.io/v1',
+    spec={
+        'group': 'example.com', 'scope': 'Namespaced', 'names': {'kind': 'Site', 'plural': 'sites'},
+        'versions': [{
+            'name': 'v1', 'served': True, 'storage': True,
+            'schema': {'openAPIV3Schema': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}},
+        }],
+    },
+)  # fmt: skip

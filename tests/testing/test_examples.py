@@ -10,7 +10,7 @@ import pytest
 
 from scripts.lab.localcluster import OFFLINE, ROOT
 
-AS_A_USER = ('-q', '-p', 'no:asyncio', '-p', 'no:kubeling', '-p', 'kctl.pytest_plugin')
+AS_A_USER = ('-q', '-p', 'no:asyncio', '-p', 'no:kubeling', '-p', 'kctl.pytest_plugin', '-p', 'tests.testing.conftest')
 """Without pytest-asyncio, and with our plugin whether Kubeling is installed or not."""
 
 

@@ -99,7 +99,7 @@ async def test_the_administrator_of_a_namespace_cannot_make_rules(cluster):
         ({}, 'a fault needs a status'),
         ({'status': 200}, 'from 400 to 599'),
         ({'delay': '5'}, 'missing unit'),
-        ({'delay': '9' * 30 + 'h'}, 'too large'),
+        ({'delay': '9' * 30 + 'h'}, 'invalid duration'),
         ({'watch': 'drop'}, 'no other verb'),
         ({'status': 500, 'match': {'resources': ['Pod']}}, "'pods', not 'Pod'"),
     ],

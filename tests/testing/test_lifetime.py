@@ -70,7 +70,7 @@ def test_the_same_body_runs_with_both_kinds_of_pods(pods):
 
 def test_on_a_plain_event_loop_time_is_real():
     async def main():
-        with pytest.raises(UsageError, match=r'kctl\.testing\.run'):
+        with pytest.raises(UsageError, match=r'kubeling\.testing\.run'):
             await Cluster(time='virtual').__aenter__()
         async with Cluster(nodes=1) as cluster:
             await cluster.apply(pod('p', pod_spec(container={'readinessProbe': {'tcpSocket': {'port': 1}}})))

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import os
-import signal
 import ssl
 import sys
 from base64 import b64encode
@@ -19,90 +17,7 @@ from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.network.serving import serving
 from kctl.local.pki import Authority, Leaf
 from kctl.testing import CommandFailed, UsageError
-from tests.testing.objects import obj, pod, pod_spec
-
-KOPF = """
-import kopf
-
-@kopf.on.create('configmaps', labels={'mine': kopf.PRESENT})
-def created(retry, patch, **_):
-    if retry < 2:
-        raise kopf.TemporaryError('later', delay=600)
-    patch['data'] = {'tries': str(retry + 1)}
-"""
-
-
-async def by_kr8s():
-    import kr8s.asyncio
-
-    api = await kr8s.asyncio.api()
-    try:
-        return [node.name async for node in api.get('nodes')]
-    finally:
-        await api._session.aclose()
-
-
-async def by_lightkube():
-    from lightkube import AsyncClient, KubeConfig
-    from lightkube.resources.core_v1 import Node
-
-    client = AsyncClient(KubeConfig.from_file(os.environ['KUBECONFIG']), trust_env=False)
-    try:
-        return [node.metadata.name async for node in client.list(Node)]
-    finally:
-        await client.close()
-
-
-async def by_kubernetes_asyncio():
-    from kubernetes_asyncio import client, config
-
-    async with await config.new_client_from_config() as api:
-        return [node.metadata.name for node in (await client.CoreV1Api(api).list_node()).items]
-
-
-KR8S_LEAKS = pytest.mark.filterwarnings('ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning')
-"""kr8s never closes the files into which it copies certificates, and Python 3.14 warns about that."""
-
-
-@pytest.mark.parametrize('nodes', [pytest.param(by_kr8s, marks=KR8S_LEAKS), by_lightkube, by_kubernetes_asyncio])
-async def test_time_stands_still_during_a_request_on_a_real_socket(shared_cluster, nodes, monkeypatch):
-    monkeypatch.setattr('kcore.sim.outside.JOB_S', 60)
-    before = shared_cluster.clock.now()
-    assert await nodes() == ['node-1', 'node-2']
-    assert shared_cluster.clock.now() == before
-
-
-async def test_lightkube_ignores_the_service_account_of_a_ci_pod(shared_cluster, tmp_path, monkeypatch):
-    from lightkube import KubeConfig
-
-    for name in ('token', 'namespace'):
-        (tmp_path / name).write_text('ci')
-    monkeypatch.setattr(KubeConfig.from_env.__func__, '__defaults__', (tmp_path, 'unused'))
-    async with shared_cluster.run(asyncio.sleep(0)):
-        assert KubeConfig.from_env().get().cluster.server == shared_cluster.url
-
-
-async def test_a_blocking_client_on_the_loop_is_an_error_instead_of_a_deadlock(shared_cluster):
-    from kubernetes import client, config
-
-    with config.new_client_from_config() as api:
-        with pytest.raises(UsageError, match='to_thread'):
-            client.CoreV1Api(api).list_node()
-        assert (await asyncio.to_thread(client.CoreV1Api(api).list_node)).items
-        api.rest_client.pool_manager.clear()
-
-
-async def test_kopf_retries_in_virtual_time_and_its_end_spares_the_cluster(cluster, tmp_path):
-    (tmp_path / 'op.py').write_text(KOPF)
-    on_interrupt = signal.getsignal(signal.SIGINT)
-    async with cluster.run(tmp_path / 'op.py'):
-        assert signal.getsignal(signal.SIGINT) == on_interrupt
-        await cluster.apply(obj('ConfigMap', 'a', metadata={'labels': {'mine': ''}}), pod('p'))
-        await cluster.eventually('cm/a', '{.data.tries}=3', within='21m')
-        assert cluster.clock.monotonic() >= 1200
-        assert len(cluster.calls.where(verb='watch', resource='configmaps')) == 1, 'bookmarks keep its watch alive'
-    await cluster.delete('pod/p')
-    await cluster.eventually('pod/p', 'deleted')
+from tests.testing.objects import deployment, obj, pod, pod_spec
 
 
 async def test_a_program_may_wait_for_the_cluster(shared_cluster):
@@ -180,6 +95,35 @@ async def test_never_sees_a_state_that_lasts_no_time(shared_cluster):
     async with shared_cluster.run(blink):
         with pytest.raises(AssertionError, match=r'cm/a: exists was met after 7\.0s'):
             await shared_cluster.never('cm/a')
+
+
+async def test_a_timeout_shows_the_exit_code_and_the_last_log_lines(cluster):
+    await cluster.apply(deployment(1, logs='boom', run_for=0, exit_code=3), pod('well', logs='serving'))
+    with pytest.raises(AssertionError, match=r'(?s)kctl why deployment/web:.*code 3.*boom'):
+        await cluster.eventually('deployment/web', '{.status.readyReplicas}=2', within=25)
+    with pytest.raises(AssertionError, match=r'(?s)kctl why pod/web-.*boom'):
+        await cluster.clock.run_until(lambda: False, within=1)
+    with pytest.raises(AssertionError, match=r'last log lines of pod/well, c:\n  serving'):
+        await cluster.eventually('pod/well', 'Succeeded', within=1)
+    with pytest.raises(AssertionError, match="did you mean 'web'"):
+        await cluster.eventually('deployment/wbe', within=1)
+    cluster.stores['store-1'].hang()
+    with pytest.raises(AssertionError, match='was not met within 1s'):
+        await cluster.eventually('pod/well', 'Succeeded', within=1)
+
+
+async def test_a_kustomization_is_built(shared_cluster, tmp_path, monkeypatch):
+    (base := tmp_path / 'base').mkdir()
+    (base / 'kustomization.yaml').write_text('{namePrefix: my-, resources: [a.yaml]}')
+    with pytest.raises(UsageError, match=r'kubectl kustomize .*a\.yaml'):
+        await shared_cluster.apply(base)
+    (base / 'a.yaml').write_text(str(obj('ConfigMap', 'a')))
+    assert [made['metadata']['name'] for made in await shared_cluster.apply(base)] == ['my-a']
+    with pytest.raises(UsageError, match=f'such as {base}'):
+        await shared_cluster.apply(tmp_path)
+    monkeypatch.setenv('PATH', '')
+    with pytest.raises(UsageError, match='needs kubectl'):
+        await shared_cluster.apply(base / 'kustomization.yaml')
 
 
 async def test_a_failed_wait_shows_the_status_and_the_warnings(shared_cluster):

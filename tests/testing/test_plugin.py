@@ -17,9 +17,6 @@ from tests.testing.test_lifetime import processes_below
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(190)]
 ROOT = Path(__file__).parents[2]
-SNIPPETS = re.findall(
-    r'(?s)```(?:python|yaml)\n(?:# (\S+)\n)?(.*?)```', (ROOT / 'docs/testing-your-operator.md').read_text()
-)
 WITH_VOLUMES = """
 from tests.testing.test_pods import test_claims_and_load_balancers_work_and_a_fork_has_its_own_files
 
@@ -84,6 +81,53 @@ async def test_it(installed, shared_cluster, n):
     assert await shared_cluster.list('secrets', namespace='default') == installed
     print('at', shared_cluster.url, shared_cluster.namespace)
 """
+MISTAKES = """
+import time, pytest, pytest_asyncio
+from kubeling import testing
+
+def wrapper(**options):
+    return testing.Cluster(**options)
+
+async def test_forgotten(cluster):
+    cluster.eventually('deployment/nope', 'Available')
+
+def test_budget(cluster):
+    with cluster.budget(0, resource='podz'):
+        pass
+
+async def test_usage(cluster):
+    await cluster.apply('missing/')
+
+def test_timeout(cluster):
+    cluster.eventually('pod/p', within=1)
+
+@pytest.mark.asyncio
+async def test_through_the_module():
+    async with testing.Cluster() as cluster:
+        assert cluster.clock.virtual
+
+@pytest.mark.asyncio
+async def test_wrapper():
+    async with wrapper():
+        pass
+
+@pytest.mark.asyncio
+async def test_real_on_purpose():
+    async with wrapper(time='real', nodes=0, controllers=[]):
+        pass
+
+@pytest_asyncio.fixture
+async def own():
+    async with wrapper():
+        yield
+
+def test_own_fixture(own):
+    pass
+
+@pytest.mark.kubeling(patch_time=True)
+async def test_now(cluster):
+    assert time.time() < 0
+"""
 INTERRUPTED = """
 import asyncio, os, signal
 from tests.testing.objects import pod, pod_spec
@@ -98,6 +142,14 @@ async def test_it(cluster):
 """
 
 
+def write_snippets(page: str, folder: Path) -> None:
+    for name, text in re.findall(r'(?s)```(?:python|yaml)\n(?:# (\S+)\n)?(.*?)```', page):
+        path = folder / (name or 'test_sites.py')
+        path.parent.mkdir(exist_ok=True)
+        with path.open('a') as file:
+            file.write(text)
+
+
 @pytest.fixture
 def run_pytest(tmp_path):
     """With no other plugins than the named ones."""
@@ -107,7 +159,16 @@ def run_pytest(tmp_path):
 
     def run(text: str, words: str, code: int = 0) -> str:
         (tmp_path / 'test_it.py').write_text(text)
-        argv = [sys.executable, '-m', 'pytest', *shlex.split(words), '-p', 'kctl.pytest_plugin']
+        argv = [
+            sys.executable,
+            '-m',
+            'pytest',
+            *shlex.split(words),
+            '-p',
+            'kctl.pytest_plugin',
+            '-p',
+            'tests.testing.conftest',
+        ]
         done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
         assert [left.info['cmdline'] for left in psutil.wait_procs(processes_below(tmp_path), timeout=30)[1]] == []
@@ -119,11 +180,7 @@ def run_pytest(tmp_path):
 
 @pytest.mark.needs('minutes')
 def test_every_snippet_of_the_tutorial_runs_and_simulated_pods_need_no_linux(run_pytest, tmp_path):
-    for name, text in SNIPPETS:
-        path = tmp_path / (name or 'test_sites.py')
-        path.parent.mkdir(exist_ok=True)
-        with path.open('a') as file:
-            file.write(text)
+    write_snippets((ROOT / 'docs/testing-your-operator.md').read_text(), tmp_path)
     simulated = run_pytest(WITH_VOLUMES, '-p tests.testing.like_macos -k "not process" -rP -W error')
     assert 'kind: ClusterRole' in simulated
     assert 'ERROR    kubeling' not in simulated
@@ -135,6 +192,27 @@ def test_beside_other_async_plugins_a_failure_prints_the_command_that_replays_it
     assert re.search('(?s)Failed: Timeout.*= 1 failed, 4 passed, .*1 error', first)
     again = run_pytest(MIXED, re.search('replay: pytest (.*)', first)[1], 1)
     assert re.search(r'ValueError: drawn-\w+', first)[0] in again
+
+
+def test_a_mistake_fails_its_test_and_shows_only_the_users_lines(run_pytest):
+    said = run_pytest(MISTAKES, '-p pytest_asyncio.plugin --tb=short --kubeling-start=2033-05-18T03:33:20Z', 1)
+    assert re.search('= 6 failed, 2 passed, .*1 error in', said)
+    assert 'RuntimeWarning' not in said
+    reports = dict(re.findall(r'(?s)\n_+ (?:ERROR at setup of )?test_(\w+) _+\n(.*?)(?=\n_{3}|\n={3})', said))
+    for name, text in {
+        'forgotten': "cluster.eventually('deployment/nope', 'Available')\nE   kctl.testing.errors.UsageError: event",
+        'budget': "resource='podz' matched nothing",
+        'usage': 'does not exist',
+        'timeout': 'was not met within 1s',
+        'wrapper': 'would run in real time',
+        'now': 'assert 2000000000.0 < 0',
+    }.items():
+        assert text in reports[name]
+        assert set(re.findall(r'(?m)^(\S+):\d+: in ', reports[name])) == {'test_it.py'}
+    assert 'would run in real time' in reports['own_fixture']
+    assert re.search(
+        r'seed \d+, start 2033-05-18T03:33:20Z.*\n.* --kubeling-start=2033-05-18T03:33:20Z', reports['now']
+    )
 
 
 @pytest.mark.needs('minutes')

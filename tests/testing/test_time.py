@@ -6,6 +6,7 @@ import asyncio
 import os
 import subprocess
 import sys
+import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -13,6 +14,7 @@ import pytest
 from kclient.errors import NotFound
 from kcore.meta.gvk import CONFIGMAPS, CRDS, Resource
 from kcore.meta.times import parse_time
+from kctl.seeds import SEEDS
 from kctl.testing import Cluster, UsageError, run
 from tests.kapi.crd.conftest import definition
 from tests.testing.day import day
@@ -84,6 +86,30 @@ async def test_the_window_of_an_autoscaler_outlasts_its_skipped_passes(cluster):
     await cluster.apply(deployment(2), AUTOSCALER | {'spec': spec})
     await cluster.eventually('deploy/web', '{.spec.replicas}=1', within='3h')
     assert 7480 <= cluster.clock.monotonic() <= 7530
+
+
+async def test_with_patch_time_the_system_clock_follows_the_cluster_from_the_present(monkeypatch):
+    monkeypatch.setattr(SEEDS, 'start', None)
+    began, zone = datetime.now(UTC), os.getenv('TZ')
+    async with Cluster(patch_time=True, nodes=0) as cluster:
+        assert began - timedelta(seconds=1) <= SEEDS.start == cluster.clock.now() == datetime.now(UTC)
+        [made] = await cluster.apply(obj('ConfigMap', 'a'))
+        await asyncio.sleep(30 * 86_400)
+        assert datetime.now(UTC) - parse_time(made['metadata']['creationTimestamp']) == timedelta(days=30)
+        async with cluster.fork() as other:
+            other.clock.set(datetime(2040, 1, 1, tzinfo=UTC))
+            assert await asyncio.to_thread(time.time) == pytest.approx(other.clock.now().timestamp(), abs=60)
+        assert (datetime.now(UTC), os.getenv('TZ')) == (cluster.clock.now(), zone)
+    assert datetime.now(UTC) < began + timedelta(days=1)
+
+
+async def test_with_patch_time_in_real_time_the_system_clock_runs_and_leaps():
+    async with Cluster(patch_time=True, time='real', nodes=0, controllers=()) as cluster:
+        before = time.time()
+        await cluster.clock.advance('1h')
+        after = time.time()
+        assert before + 3599 < after < before + 7200
+        assert any(time.time() > after for _ in range(100_000))
 
 
 async def test_a_frozen_clock_moves_only_on_request(cluster):

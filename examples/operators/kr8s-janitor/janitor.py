@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-from collections.abc import Callable
 from datetime import UTC, datetime
 
 import httpx
@@ -15,13 +14,12 @@ API_ERRORS = (kr8s.ServerError, kr8s.APITimeoutError, httpx.TransportError)
 log = logging.getLogger('janitor')
 
 
-async def main(now: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
-    """The clock is a parameter, so that a test can pass the cluster's."""
+async def main() -> None:
     api = await kr8s.asyncio.api()
     while True:
         try:
             async for namespace in api.get(Namespace, label_selector=TTL):
-                if expired(namespace, now()):
+                if expired(namespace, datetime.now(UTC)):
                     await delete(namespace)
         except API_ERRORS as error:
             log.warning('cannot list namespaces: %s', error)

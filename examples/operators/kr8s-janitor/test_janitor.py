@@ -3,13 +3,15 @@ from pathlib import Path
 import janitor
 import pytest
 
+pytestmark = pytest.mark.kubeling(patch_time=True)  # the janitor's datetime.now() follows the cluster
+
 
 def preview(name, hours):
     return {'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': name, 'labels': {janitor.TTL: hours}}}
 
 
 def running(cluster):
-    return cluster.run(janitor.main, service_account='janitor', now=cluster.clock.now)
+    return cluster.run(janitor.main, service_account='janitor')
 
 
 @pytest.fixture(autouse=True)

@@ -137,7 +137,7 @@ async def test_a_finished_pod_is_deleted_although_its_last_status_is_refused():
 @pytest.fixture
 async def reporting():
     """A pod of a node without an agent, and its statuses on their way to a real API server."""
-    async with Cluster(nodes=0, controllers=()) as cluster, cluster.connect('test') as client:
+    async with Cluster(nodes=0, controllers=(), time='real') as cluster, cluster.connect('test') as client:
         spec = objects.pod_spec(nodeName='elsewhere', automountServiceAccountToken=False)
         await cluster.apply(objects.obj('ServiceAccount', 'default'))
         [made] = await cluster.apply(objects.pod('p', spec))

@@ -7,42 +7,63 @@ When it is cancelled, it schedules a SIGKILL. Source: kopf/_core/reactor/running
 from __future__ import annotations
 
 import asyncio
+import base64
 import copy
 import os
+import pkgutil
 import runpy
 import signal
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
 
 import kopf
-from kopf._cogs.structs.credentials import Vault
-from kopf._core.actions import progression
 
 from kclient import kubeconfig
 from kcore.env import Env
 from kcore.sim.live import LiveLoop
+from kctl.testing import systemtime
+from kctl.testing.clients.library import Library
 from kctl.testing.errors import UsageError
 from kctl.testing.machine import cancel
 
-_real_basetime = progression._get_basetime
+PROGRESSION, VAULT = 'kopf._core.actions.progression', 'kopf._cogs.structs.credentials:Vault'
+LIBRARY = Library(
+    'kopf', '1.40', '1.45', (f'{PROGRESSION}:_get_basetime', VAULT, 'kopf._core.intents.registries:GenericRegistry')
+)
 _basetimes: WeakKeyDictionary[asyncio.AbstractEventLoop, datetime] = WeakKeyDictionary()
+_running: set[object] = set()
+_undo = ExitStack()
 
 
-def _basetime() -> datetime:
+@contextmanager
+def _steady_basetime() -> Iterator[None]:
     """kopf derives the loop's zero from the real clock for each event. Its retry delays would then take real time."""
+    if not _running:
+        progression = pkgutil.resolve_name(PROGRESSION)
+        _undo.callback(setattr, progression, '_get_basetime', progression._get_basetime)
+        progression._get_basetime = partial(_basetime, progression._get_basetime)
+    _running.add(key := object())
+    try:
+        yield
+    finally:
+        _running.remove(key)
+        if not _running:
+            _undo.close()
+
+
+def _basetime(real: Callable[[], datetime]) -> datetime:
     loop = asyncio.get_running_loop()
-    return _basetimes.setdefault(loop, _real_basetime()) if isinstance(loop, LiveLoop) else _real_basetime()
-
-
-progression._get_basetime = _basetime
+    return _basetimes.setdefault(loop, real()) if isinstance(loop, LiveLoop) and not systemtime.is_patched() else real()
 
 
 def registry_of(operator: Any) -> kopf.OperatorRegistry:
+    LIBRARY.check()
     if isinstance(operator, kopf.OperatorRegistry):
         return operator
     default = kopf.get_default_registry()
@@ -77,24 +98,27 @@ def _package(value: Any) -> str:
 async def operate(registry: kopf.OperatorRegistry, config: Path, options: Mapping[str, Any]) -> None:
     """options:  of `kopf.operator`."""
     access, stop = kubeconfig.load(config, Env.real()), asyncio.Event()
+    authority = base64.b64encode(access.ca_data or b'')  # before 1.42, kopf does not take PEM
     login = kopf.ConnectionInfo(
-        server=access.servers[0], ca_data=access.ca_data, token=access.token, default_namespace=access.namespace
+        server=access.servers[0], ca_data=authority, token=access.token, default_namespace=access.namespace
     )
     settings = options.get('settings') or kopf.OperatorSettings()
     arguments: dict[str, Any] = {'standalone': True, 'clusterwide': 'namespaces' not in options, **options}
-    arguments |= {'registry': registry, 'settings': settings, 'stop_flag': stop, 'vault': Vault({'test': login})}
-    with _signals_kept():
-        roots = await kopf.spawn_tasks(**arguments)
-    try:
-        await asyncio.wait(roots, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        stop.set()
-        await cancel(*roots)
-        if 'settings' not in options:
-            await asyncio.to_thread(settings.execution.executor.shutdown)
-        for task in roots:
-            if not task.cancelled():
-                task.result()
+    vault = pkgutil.resolve_name(VAULT)({'test': login})
+    arguments |= {'registry': registry, 'settings': settings, 'stop_flag': stop, 'vault': vault}
+    with _steady_basetime():
+        with _signals_kept():
+            roots = await kopf.spawn_tasks(**arguments)
+        try:
+            await asyncio.wait(roots, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            stop.set()
+            await cancel(*roots)
+            if 'settings' not in options:
+                await asyncio.to_thread(settings.execution.executor.shutdown)
+            for task in roots:
+                if not task.cancelled():
+                    task.result()
 
 
 @contextmanager
