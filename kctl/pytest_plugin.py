@@ -97,7 +97,7 @@ def kubeling(_kubeling_processes: Any) -> Any:
 
 @pytest.fixture(scope='session')
 def _kubeling_processes() -> Iterator[Any]:
-    """A project's own fixture named `local_cluster` must not change what `kubeling` is."""
+    """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
     with _testing().local_cluster() as made:
         yield made
 

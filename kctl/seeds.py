@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 
 class Seeds:
-    """The clusters of one test get consecutive numbers."""
+    """Hands out seeds. The clusters of one test get consecutive numbers."""
 
     def __init__(self) -> None:
         self.start: datetime | None = None

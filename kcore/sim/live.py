@@ -82,7 +82,7 @@ class LiveLoop(SimLoop):
             self.leap(0.0)
 
     def time(self) -> float:
-        """It changes nothing, because other threads read the time too."""
+        """The loop's current time. Reading it changes nothing, because other threads read it too."""
         zero = self._real_zero
         return self._clock.monotonic() if zero is None else time.monotonic() - zero
 

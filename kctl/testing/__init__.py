@@ -11,7 +11,7 @@ from kctl.testing.synchronous import SyncCluster
 from knode.runtime.scripts import Container
 
 cluster = local_cluster
-"""Its name in release 0.2.0."""
+"""The name of `local_cluster` in release 0.2.0."""
 
 __all__ = [
     'Call',

@@ -32,7 +32,7 @@ TOKEN_S = 10 * 365 * 86_400
 
 
 class Access(Assertions):
-    """A part of `Cluster`."""
+    """The methods of `Cluster` for using a running cluster."""
 
     client: Client
     """An administrator's client for the code under test. Fault rules and call budgets apply to it."""
@@ -48,7 +48,7 @@ class Access(Assertions):
 
     @property
     def namespace(self) -> str:
-        """The default of the helpers and of the kubeconfig."""
+        """The default namespace of the helpers and of the kubeconfig."""
         return self._namespace
 
     @namespace.setter

@@ -29,7 +29,7 @@ DERIVED = (
 
 
 class Assertions(Objects):
-    """A part of `Cluster`."""
+    """The assertion methods of `Cluster`."""
 
     _journal: Journal
 
@@ -221,7 +221,7 @@ def _title(target: Target, condition: Condition) -> str:
 
 
 def _leak(obj: Obj, before: dict[str, bool], alive: set[str]) -> str:
-    """before:  by uid, whether the object was being deleted when the block began."""
+    """Why an object is a leak, if it is. before: by uid, whether it was being deleted when the block began."""
     meta = obj['metadata']
     if deleting(obj) and not before.get(uid_of(obj)):
         finalizers = ', '.join(meta.get('finalizers') or ())

@@ -14,7 +14,7 @@ from kctl.testing.errors import UsageError, as_usage
 
 
 class Filter(TypedDict, total=False):
-    """See `kapi.faults.rule.Match`."""
+    """The keyword arguments that select calls. See `kapi.faults.rule.Match`."""
 
     verb: str | Sequence[str]
     resource: str | Sequence[str]
@@ -42,7 +42,7 @@ class Call:
     time: datetime
     verb: str
     resource: str
-    """As in RBAC: `pods` or `pods/status`."""
+    """The resource as RBAC names it: `pods` or `pods/status`."""
     namespace: str
     name: str
     request: Request = field(repr=False)
@@ -66,7 +66,7 @@ class Role(dict[str, Any]):
 
 class Calls(list[Call]):
     def __init__(self, calls: Iterable[Call] = (), check: Callable[[Match], None] | None = None) -> None:
-        """check:  gets the selection of each `where`."""
+        """check: called with the selection of each `where`."""
         super().__init__(calls)
         self._check = check
 

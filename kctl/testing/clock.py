@@ -43,7 +43,7 @@ def live_loop(purpose: str) -> LiveLoop:
 
 
 class Clock:
-    """All clusters of one event loop move together. Each has its own wall time."""
+    """A test cluster's clock. All clusters of one event loop move together, and each has its own wall time."""
 
     def __init__(self, start: datetime, ledger: Ledger | None = None) -> None:
         self._ledger = ledger or Ledger()
@@ -142,13 +142,13 @@ class Clock:
             self.failure.set_result(error)
 
     def raise_failure(self) -> None:
-        """Each failure is raised once."""
+        """Raise the pending failure, if any. Each one is raised once."""
         if self.failure.done():
             error, self.failure = self.failure.result(), self._loop.create_future()
             raise error
 
     async def wait(self, work: Coroutine[Any, Any, object], limit_s: float) -> bool:
-        """Whether `work` ended in time. A frozen clock allows only what needs no time."""
+        """Wait for `work`, and return whether it ended in time. A frozen clock allows only what needs no time."""
         frozen = self._live is not None and self._live.frozen
         working = tasks.start_detached('wait', work)
         limit = tasks.start_detached('limit', self._limit(0 if frozen else limit_s))

@@ -31,7 +31,7 @@ CUT_CHECK_S = 0.05
 
 
 class Api(Machine):
-    """Serves the simulated network and the real port."""
+    """A test cluster's API server. It serves the simulated network and the real port."""
 
     def __init__(self, world: World, store: Store, saved: Cache | None) -> None:
         super().__init__(world, 'api', API[0])
@@ -109,7 +109,7 @@ class Api(Machine):
 
 
 class Manager(Machine):
-    """Controllers and scheduler. It is the only one, so it holds no election."""
+    """The controllers and the scheduler. A test cluster has only one manager, so it holds no election."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world, 'manager', '127.255.0.2')

@@ -182,7 +182,7 @@ class Cluster(Access):
         server.faults.exempt.append(lambda request: request.user == TESTER)
 
     async def _take_identity(self) -> None:
-        """Tools tell clusters apart by the uid of kube-system, so it must not be the template's."""
+        """Give kube-system a uid other than the template's, because tools tell clusters apart by it."""
         api, key = self._parts.api, '/registry/namespaces/kube-system'
         entry = api.server.cache.peek(key)
         assert entry is not None

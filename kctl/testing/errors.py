@@ -25,7 +25,7 @@ class ClusterFailed(Exception):
 
 
 class CommandFailed(Exception):
-    """The message is the command's output."""
+    """A command failed. The message is its output."""
 
 
 @contextmanager

@@ -20,7 +20,7 @@ from kctl.testing.errors import UsageError, as_usage
 Condition = str | Callable[..., Any]
 EXISTS, DELETED = ('exists', 'create'), ('deleted', 'delete')
 NOT_YET = (AssertionError, LookupError, NotFound)
-"""A function that raises one of these counts as false."""
+"""A condition function that raises one of these counts as false."""
 OBJECTS_SHOWN = 3
 
 
@@ -58,7 +58,7 @@ class Wanted(NamedTuple):
 class Expectation:
     def __init__(self) -> None:
         self.wanted: Wanted | None = None
-        """None if the target is a function."""
+        """The objects that the condition is about; None if the target is a function."""
         self.value: Any = None
         """The object, the list of objects, or the function's result."""
         self.objects: list[Obj] | None = None

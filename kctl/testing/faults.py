@@ -44,7 +44,7 @@ class ApiFaults:
         self, *, status: int = 0, applied: bool = False, delay: Duration = 0, watch: WatchFault | None = None,
         probability: float = 1.0, skip: int = 0, count: int | None = None, **selection: Unpack[Filter],
     ) -> Fault:  # fmt: skip
-        """See `kapi.faults.rule.Rule`."""
+        """Add a fault rule. `kapi.faults.rule.Rule` describes the arguments."""
         server = self._server()
         with as_usage():
             rule = Rule(match_of(selection), status, applied, seconds(delay), watch, probability, skip, count)

@@ -30,7 +30,7 @@ class Write(NamedTuple):
     verb: str
     """create, update or delete."""
     resource: str
-    """Such as `pods` or `deployments.apps`."""
+    """The resource, such as `pods` or `deployments.apps`."""
     namespace: str
     name: str
     resource_version: int
@@ -41,7 +41,7 @@ class Write(NamedTuple):
 
 
 def parse_key(key: str) -> tuple[str, str, str]:
-    """Resource, namespace and name."""
+    """The resource, namespace and name in a storage key."""
     prefix = resource_prefix(key)
     namespace, _, name = key.removeprefix(prefix).rpartition('/')
     return '.'.join(reversed(prefix.split('/')[2:-1])), namespace, name

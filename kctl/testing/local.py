@@ -30,12 +30,12 @@ class LocalCluster:
 
     @property
     def kubeconfig(self) -> Path:
-        """Of a user who may do everything."""
+        """The path of an administrator's kubeconfig."""
         return self.data / 'kubeconfig'
 
     @property
     def environment(self) -> Mapping[str, str]:
-        """For programs that find their cluster by KUBECONFIG."""
+        """The environment for programs that find their cluster by KUBECONFIG."""
         return {**os.environ, 'KUBECONFIG': str(self.kubeconfig)}
 
     def kctl(self, *args: str, stdin: str | None = None) -> str:

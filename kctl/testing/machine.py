@@ -28,7 +28,7 @@ async def cancel(*running: asyncio.Task[Any]) -> None:
 
 
 class Machine:
-    """Faults take effect at once. `heal` ends all of them."""
+    """A component that can fail. Faults take effect at once, and `heal` ends all of them."""
 
     def __init__(self, world: World, name: str, address: str) -> None:
         self._world, self.name, self.address = world, name, address
@@ -145,4 +145,4 @@ class Machine:
         """Lose what only memory holds."""
 
     def _set_disk(self, *, full: bool) -> None:
-        """For machines that have a disk."""
+        """Fill or free the disk, if the machine has one."""

@@ -81,7 +81,7 @@ class SimulatedNode(Node):
 
 
 class ProcessNode(Node):
-    """Partitions and delays act on the agent's requests, at the API server."""
+    """A node whose agent runs in its own process. Partitions and delays act on its requests, at the API server."""
 
     _leash = -1
     _disk_full = False

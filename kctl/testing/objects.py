@@ -69,7 +69,7 @@ def _read(source: str) -> list[manifests.Manifest]:
 
 
 class Objects:
-    """A part of `Cluster`. A target is `KIND/NAME`, such as `deployment/web` or `po/a`."""
+    """The methods of `Cluster` for objects. A target is `KIND/NAME`, such as `deployment/web` or `po/a`."""
 
     clock: Clock
     _tester: Client
@@ -129,12 +129,12 @@ class Objects:
 
     @awaited
     async def get(self, target: str, *, namespace: str | None = None) -> Obj:
-        """Raises `kubeling.client.NotFound`."""
+        """Read one object. Raises `kubeling.client.NotFound`."""
         return await self._tester.get(*await self._one(target, namespace))
 
     @awaited
     async def list(self, kind: str, *, selector: str = '', namespace: str | None = None) -> builtins.list[Obj]:
-        """namespace:  `*` for all."""
+        """List the objects of a kind. The namespace `*` means all."""
         resource, name, scope = await self._locate(kind, namespace)
         self._names.namespace(scope)
         named = f'metadata.name={name}' if name else ''
@@ -152,7 +152,10 @@ class Objects:
 
     @awaited
     async def delete(self, target: str, *, namespace: str | None = None, grace_period: int | None = None) -> None:
-        """Dependents are deleted in the background, as with kubectl. It does not wait for finalizers."""
+        """Delete an object without waiting for finalizers.
+
+        As with kubectl, dependents are deleted in the background.
+        """
         where = await self._one(target, namespace)
         await self._tester.delete(*where, grace_period_s=grace_period, propagation='Background')
 

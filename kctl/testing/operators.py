@@ -30,7 +30,10 @@ STOP_S = 10.0
 
 
 def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]) -> Coroutine[Any, Any, object]:
-    """offers:  the values for parameters with these names. options:  further keyword arguments."""
+    """The coroutine that runs an operator.
+
+    offers: values for parameters with these names. options: further keywords.
+    """
     is_file = isinstance(operator, str | os.PathLike) and os.fspath(operator).endswith('.py')
     if is_file or isinstance(operator, ModuleType) or type(operator).__module__.startswith('kopf.'):
         from kctl.testing.clients import kopf  # noqa: PLC0415 — kopf is optional
@@ -59,7 +62,10 @@ def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]
 
 @asynccontextmanager
 async def running(main: Coroutine[Any, Any, object], clock: Clock) -> AsyncIterator[None]:
-    """The operator's error ends the test's current wait, or is raised at the end of the block."""
+    """Run an operator during the block.
+
+    Its error ends the test's current wait, or is raised at the end of the block.
+    """
 
     def ended(task: asyncio.Task[object]) -> None:
         if not task.cancelled() and (error := task.exception()):
@@ -83,7 +89,7 @@ async def running(main: Coroutine[Any, Any, object], clock: Clock) -> AsyncItera
 
 
 class _DaemonThread(Executor):
-    """A function that never returns must not keep the process alive."""
+    """Runs a function on a daemon thread, so that one that never returns does not keep the process alive."""
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **options: Any) -> Future[Any]:
         future: Future[Any] = Future()
@@ -131,7 +137,7 @@ async def _program(argv: Sequence[str], kubeconfig: Path, env: Mapping[str, str]
 
 
 async def output_of(argv: Sequence[str], kubeconfig: Path, stdin: str) -> str:
-    """Raises CommandFailed."""
+    """Run a command and return its output. Raises CommandFailed."""
     pipe = asyncio.subprocess.PIPE
     child = await asyncio.create_subprocess_exec(*argv, env=variables(kubeconfig), stdin=pipe, stdout=pipe, stderr=pipe)
     try:

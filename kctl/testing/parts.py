@@ -65,7 +65,7 @@ class Parts:
             self.api.agents = {f'knode/{name}': node.address for name, node in self.nodes.items()}
 
     async def start(self) -> None:
-        """A copy returns as soon as its API answers. Its controllers and agents catch up before time passes."""
+        """Start the components. A copy returns as soon as its API answers; the rest catches up before time passes."""
         for stage in (self.stores.values(), (self.api,)):
             for machine in stage:
                 machine.boot()
@@ -121,7 +121,7 @@ class Parts:
         )  # fmt: skip
 
     async def close(self) -> None:
-        """Clients stop before their servers."""
+        """Stop the components, clients before their servers."""
         self.api.server.faults.rules.clear()
         with self._world.clock.forced():
             for stage in ((self.manager, *self.nodes.values()), (self.api,), self.stores.values()):

@@ -20,7 +20,8 @@ from kstore.member.member import Member
 
 PORT = 2390
 TICK_MS = 200
-"""Slower than in production, because ticks are most of the work in virtual time. An election takes 2 to 5 s."""
+"""The Raft tick: slower than in production, since ticks are most of the work in virtual time.
+An election takes 2 to 5 s."""
 
 
 class RaftStore(Store):
@@ -65,7 +66,7 @@ class RaftStore(Store):
             self.ready.set()
 
     def _power_off(self) -> None:
-        """The old member keeps the old disk, so that what it writes while it ends is lost."""
+        """Crash the member. The old one keeps the old disk, so that what it writes while it ends is lost."""
         self._disk, self._image = self.save()
         self._disk.crash()
 

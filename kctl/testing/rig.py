@@ -30,15 +30,15 @@ ALLOCATABLE = {'cpu': '4', 'memory': '4Gi', 'pods': '10', 'ephemeral-storage': '
 
 class VirtualNode:
     def __init__(self, root: Path, *, seed: int = 1, **images: Any) -> None:
-        """images: more of `ImageStore`: a registry, and when it is asked."""
+        """images: further arguments of `ImageStore`, such as a registry and when it is asked."""
         self.world = World(seed)
         self.env = dataclasses.replace(self.world.host('n').env, disk=InlineDisk())
         self.began = self.env.clock.wall().timestamp()
         self.pods: dict[str, dict[str, Any]] = {}
         self.told: list[tuple[float, str, dict[str, Any]]] = []
-        """(second, pod's name, status)."""
+        """The reported statuses, as (second, pod's name, status)."""
         self.events: list[tuple[float, str, str, str]] = []
-        """(second, pod's name, reason, message)."""
+        """The emitted events, as (second, pod's name, reason, message)."""
         self.node: dict[str, Any] = {'metadata': {'name': 'n', 'labels': {}}, 'spec': {}, 'status': {}}
         self.objects: dict[str, dict[str, Any]] = {}
         """What pods refer to, by `plural/namespace/name`."""
@@ -76,7 +76,7 @@ class VirtualNode:
         return round(self.env.clock.wall().timestamp() - self.began, 1)
 
     def run(self, script: Callable[[], Awaitable[None]]) -> None:
-        """The script beside the manager, in virtual time."""
+        """Run the script beside the pod manager, in virtual time."""
 
         async def main() -> None:
             running = start_detached('manager', self.manager.run())

@@ -61,7 +61,10 @@ class Runner:
 
     @contextmanager
     def _alarms_kept(self) -> Iterator[None]:
-        """pytest-timeout raises from a signal handler. A callback of the cluster would swallow that error."""
+        """Pass on the error that pytest-timeout raises from a signal handler.
+
+        A callback of the cluster would swallow it.
+        """
         handler = signal.getsignal(signal.SIGALRM)
         if not callable(handler) or threading.current_thread() is not threading.main_thread():
             yield

@@ -20,14 +20,14 @@ class Sighting(NamedTuple):
 
 
 class Seen:
-    """Each table is keyed by a qualified resource, such as `deployments.apps`."""
+    """The names that have occurred. Each table is keyed by a qualified resource, such as `deployments.apps`."""
 
     def __init__(self) -> None:
         self.objects: defaultdict[str, set[Sighting]] = defaultdict(set)
         self.conditions: defaultdict[str, set[str]] = defaultdict(set)
         self.phases: defaultdict[str, set[str]] = defaultdict(set)
         self.fields: defaultdict[str, set[Steps]] = defaultdict(set)
-        """Only of custom resources, because their schemas may leave fields out."""
+        """The fields that custom resources have had, because their schemas may leave fields out."""
         self.custom: set[str] = set()
         """The resources that a CRD has defined."""
         self.images: set[str] = set()
@@ -62,7 +62,7 @@ class Seen:
 
 
 def _mapping(value: object) -> dict[str, Any]:
-    """A custom resource can have any value in any place."""
+    """The value if it is a mapping, or else an empty one. A custom resource can have any value in any place."""
     return value if isinstance(value, dict) else {}
 
 

@@ -36,7 +36,7 @@ from knode.node.config import NodeConfig
 C = TypeVar('C', bound=Config)
 
 API = ('127.255.0.1', 6443)
-"""On the simulated network."""
+"""The API server's address on the simulated network."""
 ADMIN, TESTER = 'kubernetes-admin', 'kubeling:test'
 """The user of the code under test, and the user of the test's own helpers."""
 MANAGER, SCHEDULER = 'system:kube-controller-manager', 'system:kube-scheduler'
@@ -45,7 +45,7 @@ _RANGES = {'api': ('service_cidr',), 'manager': ('cluster_cidr', 'cluster_dns', 
 
 @cache
 def _keys() -> Mapping[str, bytes]:
-    """All clusters of a process share them, so a snapshot fits each. Real clients check them by the real time."""
+    """The keys that all clusters of a process share, so that a snapshot fits each. They are valid in real time."""
     env, folder = replace(Env.sim(0), clock=RealClock()), Path('/')
     authority = Authority(folder, env)
     authority.ensure(Leaf('api-1', 'kube-apiserver', serves=('localhost', LOCALHOST)))
@@ -70,7 +70,10 @@ class Site:
         self.url = f'https://{LOCALHOST}:{self.socket.getsockname()[1]}'
 
     def token(self, user: str) -> str:
-        """Tokens instead of certificates: the simulated network has no TLS, and tokens outlast any `advance`."""
+        """A user's token.
+
+        Certificates would not do: the simulated network has no TLS, and tokens outlast any `advance`.
+        """
         return hmac.digest(self._secret, user.encode(), 'sha256').hex()
 
     def _token_file(self) -> bytes:
@@ -99,7 +102,7 @@ class Site:
         return self._config(NodeConfig, name)
 
     def simulated_shape(self) -> Shape:
-        """Of a copy with simulated pods. It keeps the address ranges, which stored objects refer to."""
+        """The shape of a copy with simulated pods. It keeps the address ranges, which stored objects refer to."""
         settings = dict(self._shape.settings)
         for role, names in _RANGES.items():
             own = self._settings[f'{role}-1']

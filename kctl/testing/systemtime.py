@@ -14,14 +14,14 @@ if TYPE_CHECKING:
     import time_machine
 
 _clocks: list[Clock] = []
-"""The last one is in effect."""
+"""The clocks of the open blocks. The last one is in effect."""
 _travellers: list[time_machine.Traveller] = []
 _travel = ExitStack()
 
 
 @contextmanager
 def following(clock: Clock) -> Iterator[None]:
-    """Blocks may end in any order."""
+    """Make the system time follow a cluster's clock during the block. Blocks may end in any order."""
     try:
         import time_machine  # noqa: PLC0415 — it is optional
     except ImportError:

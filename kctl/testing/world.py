@@ -54,7 +54,7 @@ class World:
         )  # fmt: skip
 
     def client(self, env: Env, token: str, user_agent: str, ledger: Ledger | None = None) -> Client:
-        """ledger:  for the clients of the test itself."""
+        """A client of the cluster's API. `ledger` is given for the clients of the test itself."""
         config = ClientConfig((f'http://{API[0]}:{API[1]}',), ca_data=self.site.authority, token=token)
         if ledger is None:
             return _Client(config, env, user_agent=user_agent)
@@ -74,7 +74,10 @@ class World:
 
 class _Client(Client):
     def watch(self, *args: Any, timeout_s: float | None = None, **options: Any) -> AsyncGenerator[WatchEvent, None]:
-        """Renewing all watches every few minutes would be most of the work of a virtual day."""
+        """Watch with a long timeout.
+
+        Renewing all watches every few minutes would be most of the work of a virtual day.
+        """
         return super().watch(*args, timeout_s=WATCH_S if timeout_s is None else timeout_s, **options)
 
 
@@ -101,7 +104,7 @@ class InlineDisk(RealDisk):
 
 
 class Network(SimNetwork):
-    """Simulated toward the cluster's own addresses, and real toward others, such as a webhook of the test."""
+    """A network that is simulated within the cluster, and real toward other addresses, such as a test's webhook."""
 
     def __init__(self, world: World, address: str) -> None:
         super().__init__(world.switch, address)

@@ -35,7 +35,7 @@ async def test_the_controller_and_the_manifest(cluster):
 
 @pytest.mark.timeout(600)
 @pytest.mark.needs('minutes')
-def test_they_pass_unchanged(tmp_path: Path) -> None:
+def test_the_examples_of_the_last_release_pass_unchanged(tmp_path: Path) -> None:
     with tarfile.open(ROOT / 'tests/golden/examples-7e61afc.tar.xz') as archive:
         archive.extraction_filter = lambda member, _: member
         archive.extractall(tmp_path)

@@ -119,7 +119,7 @@ def test_the_installed_release_is_a_tested_one_and_the_manual_names_the_range(na
 
 
 @pytest.mark.parametrize('name', re.findall(r'`([\w.]+:[\w.]+)`', DECISION))
-def test_a_private_name_of_another_library_exists(name):
+def test_each_private_name_that_an_adaptation_uses_exists(name):
     assert pkgutil.resolve_name(name) is not None
 
 

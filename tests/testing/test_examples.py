@@ -11,7 +11,7 @@ import pytest
 from scripts.lab.localcluster import OFFLINE, ROOT
 
 AS_A_USER = ('-q', '-p', 'no:asyncio', '-p', 'no:kubeling', '-p', 'kctl.pytest_plugin', '-p', 'tests.testing.conftest')
-"""Without pytest-asyncio, and with our plugin whether Kubeling is installed or not."""
+"""A user's pytest options: without pytest-asyncio, and with our plugin whether Kubeling is installed or not."""
 
 
 @pytest.mark.timeout(400)

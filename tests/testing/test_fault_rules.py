@@ -40,7 +40,7 @@ async def status(cluster):
     return found['conditions'][0]['reason'], found['matched'], found['injected']
 
 
-async def test_a_rule_counts_until_its_spec_changes(cluster):
+async def test_a_fault_rule_keeps_its_counts_until_its_spec_changes(cluster):
     await activate(cluster, status=409, skip=1, count=2)
     assert await codes(cluster, 2) == [200, 409]
     await cluster.patch('faultrule/a', {'metadata': {'labels': {'a': 'b'}}})
@@ -56,7 +56,7 @@ async def test_a_rule_counts_until_its_spec_changes(cluster):
     assert await status(cluster) == ('Exhausted', 8, 7)
 
 
-async def test_a_restart_pauses_a_rule_and_keeps_its_counts(cluster):
+async def test_a_restart_pauses_a_fault_rule_and_keeps_its_counts(cluster):
     await activate(cluster, status=409, count=2)
     await codes(cluster, 1)
     assert await status(cluster) == ('Active', 1, 1)
@@ -67,7 +67,7 @@ async def test_a_restart_pauses_a_rule_and_keeps_its_counts(cluster):
     assert await codes(cluster, 2) == [409, 200]
 
 
-async def test_no_rule_prevents_its_own_deletion(cluster):
+async def test_no_fault_rule_prevents_its_own_deletion(cluster):
     await activate(cluster, match={}, delay='1h')
     hook = {
         'name': 'down.example.com', 'sideEffects': 'None', 'admissionReviewVersions': ['v1'],
@@ -83,7 +83,7 @@ async def test_no_rule_prevents_its_own_deletion(cluster):
         assert await delayed == [200]
 
 
-async def test_the_administrator_of_a_namespace_cannot_make_rules(cluster):
+async def test_the_administrator_of_a_namespace_cannot_create_fault_rules(cluster):
     subjects = [{'kind': 'ServiceAccount', 'name': 'default', 'namespace': 'default'}]
     for kind, role in (('RoleBinding', 'cluster-admin'), ('ClusterRoleBinding', 'admin')):
         reference = {'kind': 'ClusterRole', 'name': role}
@@ -104,7 +104,7 @@ async def test_the_administrator_of_a_namespace_cannot_make_rules(cluster):
         ({'status': 500, 'match': {'resources': ['Pod']}}, "'pods', not 'Pod'"),
     ],
 )
-async def test_a_mistake_is_refused(shared_cluster, spec, message):
+async def test_an_invalid_fault_rule_is_refused(shared_cluster, spec, message):
     with pytest.raises(ApiError, match=f'"a" is invalid.*{message}'):
         await shared_cluster.apply(rule(**spec))
 

@@ -39,7 +39,7 @@ async def test_a_full_disk_evicts_pods(cluster):
 
 
 @pytest.mark.parametrize('fault', ['crash', 'hang', 'partition', 'fill_disk'])
-async def test_writes_fail_while_the_only_store_does(shared_cluster, fault):
+async def test_writes_fail_while_the_only_store_is_down(shared_cluster, fault):
     getattr(shared_cluster.stores['store-1'], fault)()
     with pytest.raises(ApiError):
         await shared_cluster.apply(obj('ConfigMap', 'a'))
@@ -78,14 +78,14 @@ async def codes(client, namespace: str, times: int) -> list[int]:
         ({'verb': 'deletecollection'}, [200]),
     ],
 )
-async def test_a_rule_strikes_what_it_matches(shared_cluster, rule, expected):
+async def test_a_fault_rule_affects_the_requests_that_it_matches(shared_cluster, rule, expected):
     with shared_cluster.faults.add(status=500, **rule):
         assert await shared_cluster.list('configmaps'), 'helpers are exempt'
         assert await codes(shared_cluster.client, shared_cluster.namespace, len(expected)) == expected
     assert await codes(shared_cluster.client, shared_cluster.namespace, 1) == [200]
 
 
-async def test_probability_delay_and_a_lost_answer(shared_cluster):
+async def test_fault_rules_support_a_probability_a_delay_and_a_lost_answer(shared_cluster):
     cluster, began = shared_cluster, shared_cluster.clock.now()
     with cluster.faults.add(user_agent='kclient', status=500, delay='1s', probability=0.5) as fault:
         assert 5 < (await codes(cluster.client, cluster.namespace, 60)).count(500) == fault.injected < 55
@@ -117,7 +117,7 @@ async def test_watch_faults_reach_an_open_watch(shared_cluster, rule, expected):
     assert [(name, round(cluster.clock.monotonic() - began)) async for name in names] == expected
 
 
-def test_a_rule_that_would_never_strike_is_refused(shared_cluster):
+def test_a_fault_rule_that_would_never_match_is_refused(shared_cluster):
     for rule, message in (
         ({'verb': 'get'}, 'needs a status'),
         ({'status': 200}, '400 to 599'),

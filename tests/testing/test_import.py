@@ -33,9 +33,12 @@ import kubeling.testing
 after = dict(state())
 print([name for name in before if before[name] != after.get(name)])
 """
-"""The finders of `kcore` and `knode` are the one exception. They answer only for old paths of our own modules."""
+"""The program that compares the process before and after the import.
+
+The finders of `kcore` and `knode` are the one exception. They answer only for old paths of our own modules.
+"""
 
 
 @pytest.mark.e2e
-def test_no_setting_and_no_function_of_another_module_changes():
+def test_importing_the_fixture_changes_no_setting_and_no_function_of_another_module():
     assert subprocess.check_output([sys.executable, '-c', PROGRAM], text=True) == '[]\n'

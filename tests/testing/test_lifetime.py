@@ -15,7 +15,7 @@ from tests.testing.objects import deployment, pod, pod_spec
 
 
 def processes_below(folder) -> list[psutil.Process]:
-    """All that inherited the directory as TMPDIR, or that work in it."""
+    """The processes that inherited the directory as TMPDIR, or that work in it."""
     return [
         p
         for p in psutil.process_iter(['environ', 'cwd', 'cmdline'])
@@ -58,7 +58,7 @@ async def the_example(cluster):
 
 
 @pytest.mark.parametrize('pods', ['simulated', pytest.param('process', marks=pytest.mark.e2e)])
-def test_the_same_body_runs_with_both_kinds_of_pods(pods):
+def test_the_same_test_runs_with_simulated_and_with_real_pods(pods):
     async def main():
         async with Cluster(pods=pods) as cluster:
             await the_example(cluster)
@@ -111,6 +111,6 @@ def test_synchronous_code_needs_no_await():
         ({'settings': {'node': {'cpus': '2'}}}, 'settings of node: --cpus'),
     ],
 )
-def test_wrong_options_are_named(options, message):
+def test_invalid_cluster_options_are_named_in_the_error(options, message):
     with pytest.raises(UsageError, match=message), Cluster(**options):
         pass

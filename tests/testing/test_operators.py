@@ -86,7 +86,7 @@ async def test_a_hot_loop_does_not_settle(shared_cluster, pause_s):
     await shared_cluster.settles()
 
 
-async def test_never_sees_a_state_that_lasts_no_time(shared_cluster):
+async def test_the_never_assertion_catches_a_state_that_lasts_no_time(shared_cluster):
     async def blink(cluster):
         await asyncio.sleep(7)
         await cluster.apply(obj('ConfigMap', 'a'))
@@ -112,7 +112,7 @@ async def test_a_timeout_shows_the_exit_code_and_the_last_log_lines(cluster):
         await cluster.eventually('pod/well', 'Succeeded', within=1)
 
 
-async def test_a_kustomization_is_built(shared_cluster, tmp_path, monkeypatch):
+async def test_apply_builds_a_kustomization(shared_cluster, tmp_path, monkeypatch):
     (base := tmp_path / 'base').mkdir()
     (base / 'kustomization.yaml').write_text('{namePrefix: my-, resources: [a.yaml]}')
     with pytest.raises(UsageError, match=r'kubectl kustomize .*a\.yaml'):
@@ -132,7 +132,7 @@ async def test_a_failed_wait_shows_the_status_and_the_warnings(shared_cluster):
         await shared_cluster.eventually('pod/p', 'Ready', within=5)
 
 
-async def test_leaks_are_named(shared_cluster):
+async def test_leaked_objects_are_named_in_the_failure(shared_cluster):
     async def leak():
         async with shared_cluster.no_leaks(within=5, ignore=['*/wanted']):
             held = obj('ConfigMap', 'held', metadata={'finalizers': ['example.com/x']})

@@ -152,7 +152,7 @@ def write_snippets(page: str, folder: Path) -> None:
 
 @pytest.fixture
 def run_pytest(tmp_path):
-    """With no other plugins than the named ones."""
+    """Run pytest on a test file, with no other plugins than the named ones."""
     (tmp_path / 'tmp').mkdir()
     env = {k: v for k, v in os.environ.items() if not k.startswith('PYTEST_')} | OFFLINE
     env |= {'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1', 'PYTHONPATH': str(ROOT), 'TMPDIR': str(tmp_path / 'tmp')}

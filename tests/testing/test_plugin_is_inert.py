@@ -17,7 +17,7 @@ OLD = {
     'pytest.hookimpl = lambda hookwrapper=False, tryfirst=False, trylast=False: '
     'marker(hookwrapper=hookwrapper, tryfirst=tryfirst, trylast=trylast)',
 }
-"""Code that takes from the installed pytest what these releases lack."""
+"""Code that makes the installed pytest lack what these old releases lack."""
 OTHER_PLUGIN = """
 import pytest
 

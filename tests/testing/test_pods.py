@@ -45,7 +45,7 @@ async def test_a_running_pod_follows_new_annotations(shared_cluster):
         await shared_cluster.eventually('pod/p', f'Ready={ready}', within=1)
 
 
-async def test_a_function_is_told_to_stop_and_its_error_is_its_log(shared_cluster):
+async def test_a_container_function_is_signalled_to_stop_and_its_error_goes_to_its_log(shared_cluster):
     ended = []
 
     async def serve(container):

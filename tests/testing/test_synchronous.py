@@ -21,7 +21,7 @@ def declared(cls: type) -> set[str]:
     return public([*vars(cls), *cls.__annotations__])
 
 
-def test_it_has_exactly_the_members_of_a_cluster(shared_cluster):
+def test_sync_cluster_has_exactly_the_members_of_cluster(shared_cluster):
     by_hand = {name for name in dir(shared_cluster) if f'def {name}(' in CLASS}
     assert declared(SyncCluster) | by_hand == public(dir(shared_cluster))
     for name in by_hand:
@@ -30,12 +30,12 @@ def test_it_has_exactly_the_members_of_a_cluster(shared_cluster):
 
 
 @pytest.mark.parametrize(('synchronous', 'original'), [(SyncClock, Clock), (SyncClient, Client)])
-def test_its_clock_and_its_client_have_every_method_that_blocks(synchronous, original):
+def test_the_synchronous_clock_and_client_have_every_method_that_blocks(synchronous, original):
     coroutines = public(name for name, value in vars(original).items() if inspect.iscoroutinefunction(value))
     assert coroutines - {'wait', 'poll'} <= declared(synchronous) <= public(vars(original))
 
 
 @pytest.mark.parametrize('synchronous', [SyncCluster, SyncClock, SyncClient])
-def test_each_method_has_the_parameters_of_its_namesake(synchronous):
+def test_each_synchronous_method_has_the_parameters_of_its_asynchronous_form(synchronous):
     methods = {name: value for name, value in vars(synchronous).items() if inspect.isfunction(value)}
     assert {name for name, method in methods.items() if method.__name__ != name} <= {'now'}

@@ -126,7 +126,7 @@ async def test_a_frozen_clock_moves_only_on_request(cluster):
 
 
 @pytest.mark.parametrize('cluster', [{'stores': 1}, {'stores': 3}], indirect=True)
-async def test_a_fork_has_the_past_and_a_future_of_its_own_and_restore_goes_back(cluster):
+async def test_a_fork_shares_the_past_and_diverges_and_restore_goes_back(cluster):
     [first, _] = await cluster.apply(obj('ConfigMap', 'a'), pod('p', logs='hello', run_for='30s'))
     second = await cluster.patch('cm/a', {'data': {'k': '1'}})
     running, saved = await cluster.eventually('pod/p', 'Ready'), cluster.snapshot()

@@ -43,7 +43,8 @@ _undo = ExitStack()
 
 @contextmanager
 def _steady_basetime() -> Iterator[None]:
-    """kopf derives the loop's zero from the real clock for each event. Its retry delays would then take real time."""
+    """Steady kopf's base time. kopf derives it from the real clock for each event, so retry delays would take real
+    time."""
     if not _running:
         progression = pkgutil.resolve_name(PROGRESSION)
         _undo.callback(setattr, progression, '_get_basetime', progression._get_basetime)
@@ -96,7 +97,7 @@ def _package(value: Any) -> str:
 
 
 async def operate(registry: kopf.OperatorRegistry, config: Path, options: Mapping[str, Any]) -> None:
-    """options:  of `kopf.operator`."""
+    """Run a kopf operator until cancelled. options: arguments of `kopf.operator`."""
     access, stop = kubeconfig.load(config, Env.real()), asyncio.Event()
     authority = base64.b64encode(access.ca_data or b'')  # before 1.42, kopf does not take PEM
     login = kopf.ConnectionInfo(
@@ -123,7 +124,7 @@ async def operate(registry: kopf.OperatorRegistry, config: Path, options: Mappin
 
 @contextmanager
 def _signals_kept() -> Iterator[None]:
-    """Ctrl-C must end the test, not only the operator."""
+    """Restore the signal handlers that kopf replaces: Ctrl-C must end the test, not only the operator."""
     before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     yield
     for number, handler in before.items():

@@ -25,7 +25,7 @@ class Library:
     name: str
     oldest: str
     newest: str
-    """It includes the releases that only add further digits: `1.45` includes 1.45.2."""
+    """The newest tested release, including those that only add further digits: `1.45` includes 1.45.2."""
     uses: tuple[str, ...]
     """What the adaptation uses beyond the library's public API, as `module:attribute`."""
 

@@ -14,7 +14,7 @@ from kctl.testing.clients.library import Point
 
 ADAPTATIONS = (kr8s, kubernetes, kubernetes_asyncio, lightkube)
 _kubeconfigs: dict[object, Path] = {}
-"""The last one is in effect."""
+"""The kubeconfigs of the open blocks. The last one is in effect."""
 _points: list[Point] = []
 _undo = ExitStack()
 _lock = threading.Lock()
@@ -22,7 +22,10 @@ _lock = threading.Lock()
 
 @contextmanager
 def pointing_at(kubeconfig: Path) -> Iterator[None]:
-    """Blocks may end in any order. Raises UsageError if the process has imported an untested client library."""
+    """Point the client libraries at a cluster during the block. Blocks may end in any order.
+
+    Raises UsageError if the process has imported an untested client library.
+    """
     for adaptation in ADAPTATIONS:
         adaptation.LIBRARY.check()
     with _lock:
