@@ -60,7 +60,7 @@ async def move(data, url):
     await Move(layout, destination(layout, url, ENV), ENV, print).run()
 
 
-async def test_the_old_keys_are_retired_and_can_be_the_target_again(etcd, old):
+async def test_a_move_retires_the_old_stores_keys_and_a_later_move_may_overwrite_them(etcd, old):
     await move(old.data, url := etcd.url('/moved'))
     assert '"lease":' in etcd.ctl('get', '/moved' + KEYS[0], '-w', 'json')
     assert '"lease":' not in etcd.ctl('get', '/moved' + KEYS[1], '-w', 'json')

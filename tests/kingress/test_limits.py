@@ -156,7 +156,7 @@ def test_the_matching_work_for_one_request_is_limited(lab: Lab):
     assert [fetch(url).outcome for url in ('/slow', '/slow' + 'a' * 4000, '/' + 'a' * 4000)] == ['a', 400, 'a']
 
 
-def test_the_outline_of_an_expression_has_all_paths_that_it_matches():
+def test_the_prefix_derived_from_a_regular_expression_covers_all_paths_that_it_matches():
     rng, parts = random.Random(0), [*'/abB^|()()[]\\*?+.', '[^', '[:alpha:]', r'\Q', r'\E', '{0}', '(?i)', '(?:']
     paths = [''.join(rng.choices('/abB|(', k=n % 4)).encode() for n in range(40)]
     options = re2.Options()

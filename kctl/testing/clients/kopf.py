@@ -43,8 +43,7 @@ _undo = ExitStack()
 
 @contextmanager
 def _steady_basetime() -> Iterator[None]:
-    """Steady kopf's base time. kopf derives it from the real clock for each event, so retry delays would take real
-    time."""
+    """Replace kopf's base time, which follows the real clock and would make its retry delays take real time."""
     if not _running:
         progression = pkgutil.resolve_name(PROGRESSION)
         _undo.callback(setattr, progression, '_get_basetime', progression._get_basetime)
