@@ -230,7 +230,7 @@ async def test_a_hook_that_hangs_keeps_its_pod_unready_but_not_from_being_delete
     hanging['spec']['containers'][0]['lifecycle'] = {'postStart': {'exec': {'command': ['sleep', '1001']}}}
     await client.create(PODS, hanging)
     await until(lambda: client.list(EVENTS, 'default'), lambda events: 'Started' in {e['reason'] for e in events.items})
-    status = (await client.get(PODS, 'hung', 'default'))['status']
+    status = (await wait_for(client, 'hung', lambda p: p and 'containerStatuses' in p['status']))['status']
     shown = status['containerStatuses'][0]
     assert (status['phase'], shown['ready'], shown['started']) == ('Pending', False, False)
     await client.delete(PODS, 'hung', 'default')
