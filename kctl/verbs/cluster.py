@@ -20,8 +20,9 @@ from kctl.verbs import cluster_end, cluster_run, volume
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
     DATA_DIR,
-    NEW_DATA_DIR,
     NOT_EMPTY,
+    PLAIN_DATA_DIR,
+    SHOWN_DATA_DIR,
     Verbs,
     configurable,
     loaded,
@@ -63,7 +64,7 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
 
 
 @command.command()
-@NEW_DATA_DIR
+@PLAIN_DATA_DIR
 @START_OPTIONS
 @one_line_errors
 @configurable
@@ -152,7 +153,7 @@ def _start(
 
 @command.command()
 @click.argument('machine', type=click.IntRange(1, 3))
-@NEW_DATA_DIR
+@PLAIN_DATA_DIR
 @click.option('--port-base', type=int, help='First port (6440).')
 @image_options
 @one_line_errors
@@ -177,7 +178,7 @@ def server(machine: int, data_dir: Path, port_base: int | None, **images: Any) -
 
 
 @command.command()
-@DATA_DIR
+@SHOWN_DATA_DIR
 @click.option('--merge', is_flag=True, help='Add the context to ~/.kube/config and make it the current one.')
 @click.option('--user', type=NOT_EMPTY, help="Issue a new administrator's certificate, which outlives this server.")
 @one_line_errors
@@ -199,7 +200,7 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
 
 
 @command.command()
-@DATA_DIR
+@SHOWN_DATA_DIR
 @one_line_errors
 def status(data_dir: Path) -> None:
     """Show every component, who leads, and where to look."""

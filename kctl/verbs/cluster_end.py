@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import sys
 from pathlib import Path
 
@@ -12,7 +11,7 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout, MachineLayout
-from kctl.verbs.lib.clusters import PLAIN_DATA_DIR, data_of_kubeconfig, elsewhere, meant_data, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, elsewhere, one_line_errors
 
 
 def _say(text: str) -> None:
@@ -42,7 +41,7 @@ def list_() -> None:
 
 
 @click.command()
-@PLAIN_DATA_DIR
+@DATA_DIR
 @click.option('--all', 'all_', is_flag=True, help='Every cluster of yours on this machine.')
 @one_line_errors
 def down(data_dir: Path, *, all_: bool) -> None:
@@ -60,7 +59,6 @@ def down(data_dir: Path, *, all_: bool) -> None:
         if not mine:
             _say('No cluster of yours runs on this machine.')
         return
-    data_dir = meant_data(click.get_current_context(), None, data_dir)
     data = data_dir.resolve()
     known = Layout.load_or_default(data, env)
     if not (env.disk.exists(data / 'cluster.json') or clusters.of(known, env)):  # it may run without its directory
@@ -70,7 +68,7 @@ def down(data_dir: Path, *, all_: bool) -> None:
 
 
 @click.command()
-@PLAIN_DATA_DIR
+@DATA_DIR
 @click.option('-y', '--yes', is_flag=True, help='Do not ask.')
 @one_line_errors
 def delete(data_dir: Path, *, yes: bool) -> None:
@@ -80,11 +78,7 @@ def delete(data_dir: Path, *, yes: bool) -> None:
         from kctl.local.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
-    if (found := data_of_kubeconfig(click.get_current_context(), data_dir)) and yes:
-        raise ClusterError(
-            f'--yes does not follow the kubeconfig; to delete its cluster, add --data-dir {shlex.quote(str(found))}'
-        )
-    layout = Layout.load_or_default((found or data_dir).resolve(), env)
+    layout = Layout.load_or_default(data_dir.resolve(), env)
     names = set(env.disk.listdir(layout.data))
     if 'cluster.json' not in names or not names & {'.lock', 'run'}:  # other programs have a cluster.json too
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')

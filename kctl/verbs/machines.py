@@ -10,13 +10,13 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.durations import seconds
-from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, PLAIN_DATA_DIR, meant_data, one_line_errors
 from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
 from kctl.verbs.lib.suggestions import Commands
 
 
 @click.group('machines', cls=Commands, invoke_without_command=True, subcommand_metavar='[remove NAME]')
-@DATA_DIR
+@PLAIN_DATA_DIR
 @click.option('-o', '--output', type=click.Choice(['json']), help='Also gives certificate expiry and clock offsets.')
 @click.pass_context
 @one_line_errors
@@ -28,7 +28,9 @@ def command(ctx: click.Context, data_dir: Path, output: str | None) -> None:
     env = Env.real()
     if ctx.invoked_subcommand:
         options_follow_subcommand(ctx)
-    elif not asyncio.run(show(machine_in(data_dir, env, server=True), env, json=output == 'json')):
+        return
+    layout = machine_in(meant_data(ctx, data_dir, only_shows=True), env, server=True)
+    if not asyncio.run(show(layout, env, json=output == 'json')):
         ctx.exit(1)
 
 

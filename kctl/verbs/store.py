@@ -10,7 +10,7 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.local.layout import ClusterError
-from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, SHOWN_DATA_DIR, loaded, one_line_errors
 from kctl.verbs.lib.suggestions import Commands
 
 BUILTIN = 'builtin'
@@ -22,7 +22,7 @@ def command() -> None:
 
 
 @command.command()
-@DATA_DIR
+@SHOWN_DATA_DIR
 @one_line_errors
 def status(data_dir: Path) -> None:
     """Show which store the cluster uses, and the members of an etcd."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Callable
 from functools import wraps
@@ -19,6 +20,8 @@ from kctl.verbs.lib.session import Flags
 from kctl.verbs.lib.suggestions import Commands
 
 AGENT_DATA = Path('.kubeling-agent')
+_ADVICE = 'kctl.advice'
+"""Key of `click.Context.meta`: a sentence to add to the command's error."""
 
 
 class _NotEmpty(click.ParamType):  # type: ignore[type-arg]  # generic only in recent releases of click
@@ -76,38 +79,45 @@ def _usual_data() -> Path:
     return AGENT_DATA if (AGENT_DATA / 'cluster.json').exists() and not (usual / 'cluster.json').exists() else usual
 
 
-def data_of_kubeconfig(ctx: click.Context, usual: Path) -> Path | None:
-    """The data directory of the kubeconfig's cluster, if the command is meant for it and not for the usual one."""
-    flags = ctx.find_object(Flags) or Flags()
-    if ctx.get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE:
-        return None
+def _data_of_kubeconfig(usual: Path, flags: Flags) -> Path | None:
+    """The directory of the kubeconfig's cluster, if flags select it or the usual directory has no cluster."""
     with imports.quickly():
         from kctl.local import clusters  # noqa: PLC0415
 
-    env = Env.real()
-    is_in_use = (usual / 'cluster.json').exists() or any(
-        one.data == usual.resolve() for one in clusters.everywhere(env)
-    )
+    env, here = Env.real(), usual.resolve()
+    is_in_use = (usual / 'cluster.json').exists() or any(one.data == here for one in clusters.everywhere(env))
     if is_in_use and not (flags.kubeconfig or flags.context):
         return None
     found = clusters.data_of(flags.files(), flags.context, env)
-    return None if found == usual.resolve() else found
+    return None if found == here else found
 
 
-def meant_data(ctx: click.Context, _: object, usual: Path) -> Path:
-    """The callback of --data-dir for commands that act on an existing cluster."""
-    if not ctx.resilient_parsing and (found := data_of_kubeconfig(ctx, usual)):
+def meant_data(ctx: click.Context, usual: Path, *, only_shows: bool) -> Path:
+    """The directory on which a command acts.
+
+    A command that changes a cluster follows the kubeconfig only if flags select it. Otherwise a script's clean-up in
+    an empty directory would stop whichever cluster the user's kubeconfig names.
+    """
+    flags = ctx.find_object(Flags) or Flags()
+    is_given = ctx.get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE
+    if is_given or ctx.resilient_parsing or not (found := _data_of_kubeconfig(usual, flags)):
+        return usual
+    if only_shows or flags.kubeconfig or flags.context:
         print(f"Using the kubeconfig's cluster in {found}.", file=sys.stderr)
         return found
+    ctx.meta[_ADVICE] = f" For the kubeconfig's cluster, add --data-dir {shlex.quote(str(found))}"
     return usual
 
 
-_OR_KUBECONFIG = ", or else that of the kubeconfig's cluster"
-DATA_DIR = data_dir_option(_usual_data, _OR_KUBECONFIG, callback=meant_data)
-PLAIN_DATA_DIR = data_dir_option(_usual_data, _OR_KUBECONFIG)
-"""The option --data-dir for commands that consult the kubeconfig themselves."""
-NEW_DATA_DIR = data_dir_option(_usual_data)
-"""The option --data-dir for commands that may create a cluster."""
+DATA_DIR = data_dir_option(_usual_data, callback=lambda ctx, _, usual: meant_data(ctx, usual, only_shows=False))
+SHOWN_DATA_DIR = data_dir_option(
+    _usual_data,
+    ", or else that of the kubeconfig's cluster",
+    callback=lambda ctx, _, usual: meant_data(ctx, usual, only_shows=True),
+)
+"""The option for commands that change nothing."""
+PLAIN_DATA_DIR = data_dir_option(_usual_data)
+"""The option that ignores the kubeconfig, for commands that may create a cluster."""
 ALSO = {'create': 'up', 'start': 'up', 'stop': 'down', 'ls': 'list', 'remove': 'delete', 'rm': 'delete'}
 """The names that kind, k3d and minikube have for our verbs."""
 
@@ -130,7 +140,7 @@ def one_line_errors(command: Callable[..., None]) -> Callable[..., None]:
         except Exception as e:
             if not (text := _sentence(causes(e)[0])):
                 raise
-            print(f'kubeling: {text}', file=sys.stderr)
+            print(f'kubeling: {text}{click.get_current_context().meta.get(_ADVICE, "")}', file=sys.stderr)
             raise SystemExit(getattr(causes(e)[0], 'exit_code', 1)) from None
 
     return guarded

@@ -271,13 +271,35 @@ def test_commands_in_another_directory_find_the_cluster_of_the_kubeconfig(kctl, 
     (data.parent / 'other').mkdir()
     monkeypatch.chdir('other')
     assert (kctl('cluster kubeconfig').out, printed.err) == (printed.out, '')
-    assert f'No cluster runs in {data}' in kctl('cluster down').err
-    assert str(data) in kctl('cluster restart').flags['store-1']
-    assert f'add --data-dir {data}' in kctl('cluster delete --yes').err
+    assert 'built-in store' in kctl('store status').out
+    assert f'{data} belongs to `kctl cluster up`' in kctl('machines').err
     assert 'there is no cluster' in kctl('cluster kubeconfig --data-dir .kubeling').err
     assert str(data.parent / 'other') in kctl('cluster up').flags['store-1']
     assert kctl('cluster kubeconfig').out != printed.out
     assert kctl(f'--kubeconfig {os.environ["KUBECONFIG"]} cluster kubeconfig').out == printed.out
+
+
+@pytest.mark.parametrize(
+    'line',
+    [
+        'cluster down', 'cluster delete', 'cluster delete -y', 'cluster restart', 'cluster kill api-1',
+        'cluster rotate', 'cluster replace store-1', 'store move --to builtin', 'machines remove a', 'upgrade',
+        'backup b', 'server install',
+    ],
+)  # fmt: skip
+def test_a_command_that_changes_a_cluster_follows_the_kubeconfig_only_by_a_flag(kctl, data, monkeypatch, line):
+    touch(data, 'pki/ca.crt')
+    (data / 'pki/ca.crt').write_text('authority')
+    (data / 'cluster.json').write_text('{"stores": "damaged, so that no command gets far"}')
+    (data / 'kubeconfig').write_text(
+        'current-context: a\ncontexts: [{name: a, context: {cluster: a}}]\n'
+        'clusters: [{name: a, cluster: {certificate-authority: pki/ca.crt}}]'
+    )
+    monkeypatch.setenv('KUBECONFIG', str(data / 'kubeconfig'))
+    monkeypatch.chdir(data / 'pki')
+    done = kctl('', *line.split())
+    assert (done.code, done.err.endswith(f'add --data-dir {data}\n'), 'Using' in done.err) == (1, True, False)
+    assert f"Using the kubeconfig's cluster in {data}" in kctl('--context a', *line.split()).err
 
 
 @pytest.mark.parametrize('line', ['get pods', 'cluster kubeconfig --merge', 'cluster up --config bad', 'apply -f bad'])
