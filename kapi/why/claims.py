@@ -9,10 +9,15 @@ from kapi.why import generic
 from kapi.why.findings import Finding, Findings, apply_command, events_of, listed
 from kcore.contracts.localvolumes import DRIVER
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
-from kcore.meta.objects import Obj, get_path, labels_of, spec_of, status_of
+from kcore.meta.objects import Obj, annotations_of, get_path, labels_of, spec_of, status_of
 
 CLASSES = storageclass.KIND.resource
 _OTHER_CLASS = 'create the claim again with a class from `kctl get storageclasses`.'
+
+
+def is_placed(obj: Obj) -> bool:
+    """Whether the scheduler has chosen a node for the claim, and waits for its volume."""
+    return 'volume.kubernetes.io/selected-node' in annotations_of(obj) and not spec_of(obj).get('volumeName')
 
 
 async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
@@ -23,7 +28,10 @@ async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
         async for finding in generic.warnings(reader, ref, obj, lambda reason: reason.startswith('Volume')):
             yield finding
         return
-    event: Obj = next(iter(await events_of(reader, obj)), {})
+    # The binder repeats that it waits for the provisioner, which would hide the provisioner's own report.
+    events = await events_of(reader, obj)
+    failures = [e for e in events if e.get('message', '').startswith('failed to provision')]
+    event: Obj = next(iter(failures or events), {})
     if phase == 'Lost':
         advice = ['Restore the PersistentVolume, or delete the claim and create it again.']
         yield Finding(ref, 'ClaimLost', f'Claim {ref.name} has lost its volume.', [event.get('message')], advice)

@@ -15,7 +15,16 @@ from kapi.why.inquiry import Inquiry
 from kapi.why.remedies import ENDINGS, HOST_PATH, SETUPS, advice_for
 from kapi.why.scheduling import unscheduled
 from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
-from kcore.meta.objects import Obj, condition_is, deleting, get_path, is_pod_finished, is_pod_ready, spec_of, status_of
+from kcore.meta.objects import (
+    Obj,
+    condition_is,
+    deleting,
+    get_path,
+    is_pod_finished,
+    is_pod_ready,
+    spec_of,
+    status_of,
+)
 from kcore.meta.podrefs import named_in
 
 SAMPLES_MAX = 5
@@ -95,17 +104,23 @@ async def _node_failure(reader: Inquiry, node: Ref, obj: Obj) -> Finding | None:
 
 
 async def _without_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
+    provisioning = False
     for plural, name in sorted(named_in(spec_of(obj), ref.name)):
         claim = Ref(PERSISTENTVOLUMECLAIMS, ref.namespace, name)
         if plural != claim.resource.plural:
             continue
         if found := await reader.get(claim):
+            provisioning |= claims.is_placed(found)
             async for finding in claims.claim(reader, claim, found):
                 if finding.severity == 'problem':
                     yield finding
         elif await reader.is_missing(claim):
             yield _missing(ref, claim, 'Create the claim')
-    yield await unscheduled(reader, ref, obj)
+    verdict = await unscheduled(reader, ref, obj)
+    if provisioning and verdict.reason == 'NotScheduled':
+        message = 'The scheduler has chosen a node, and waits until the claims of the pod have their volumes.'
+        verdict = Finding(ref, 'WaitsForVolume', message, severity='waiting')
+    yield verdict
 
 
 async def _on_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:

@@ -13,7 +13,7 @@ from kcore.contracts import clusterdns
 from kcore.contracts.peers import NAMESPACE, OWN_NETWORK, built_in, rules_of, selector_of
 from kcore.meta.gvk import NETWORKPOLICIES, SERVICES
 from kcore.meta.names import NAME_LABEL
-from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_of, spec_of
+from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_of, spec_of, status_of
 
 _PREPOSITIONS = {'Ingress': 'to', 'Egress': 'from'}
 
@@ -72,7 +72,10 @@ def _limits(policies: Sequence[Obj], direction: str) -> Finding:
 
 async def dns(reader: Inquiry, pod: Obj) -> Finding | None:
     policies = await isolating(reader, pod, 'Egress')
-    if not policies or not spec_of(pod).get('dnsPolicy', '').startswith('ClusterFirst'):
+    needs_dns = (
+        spec_of(pod).get('dnsPolicy', '').startswith('ClusterFirst') and status_of(pod).get('phase') != 'Succeeded'
+    )
+    if not (policies and needs_dns):
         return None
     service = Ref(SERVICES, clusterdns.NAMESPACE, clusterdns.SERVICE)
     known = await reader.get(service) if await reader.allowed(service) else None

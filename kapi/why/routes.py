@@ -116,20 +116,24 @@ async def _backends(reader: Inquiry, ref: Ref, named: Iterable[backends.Backend]
 
 
 def _failed(ref: Ref, subject: str, conditions: Iterable[Obj] | None) -> Iterator[Finding]:
+    seen = set()
     for condition in conditions or ():
         kind, status, reason = condition['type'], condition['status'], condition.get('reason', '')
-        if (status == 'True') == (kind in {'Conflicted', 'PartiallyInvalid'}) and '/' not in kind:
-            message = f'{subject} has {kind}={status}: {(condition.get("message") or reason).rstrip(".")}.'
+        said = (condition.get('message') or reason).rstrip('.')
+        if (status == 'True') == (kind in {'Conflicted', 'PartiallyInvalid'}) and '/' not in kind and said not in seen:
+            seen.add(said)
+            message = f'{subject} has {kind}={status}: {said}.'
             advice = [_CONDITIONS.get(reason, '')]
             yield Finding(ref, reason, message, (), advice, 'waiting' if reason == 'Pending' else 'problem')
 
 
-async def gateway(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
+async def gateway(reader: Inquiry, ref: Ref, obj: Obj, section: str | None = None) -> Findings:
+    """With a section, the other listeners are left out."""
     name, status = spec_of(obj)['gatewayClassName'], status_of(obj)
     if await reader.is_missing(Ref(GATEWAYCLASSES, '', name)):
         yield _missing_class(ref, GATEWAYCLASSES, name, 'controllerName', 'Or set gatewayClassName: kubeling.')
         return
-    listeners = status.get('listeners') or ()
+    listeners = [one for one in status.get('listeners') or () if section in {None, one['name']}]
     found = [f for one in listeners for f in _failed(ref, f'Listener {one["name"]}', one.get('conditions'))]
     for finding in (*found, *_failed(ref, f'Gateway {ref.name}', status.get('conditions'))):
         yield finding
@@ -146,12 +150,15 @@ async def route(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
         for parent in status_of(obj).get('parents') or ()
         for finding in _failed(ref, f'At {parent["parentRef"]["name"]}, the route', parent.get('conditions'))
     ]
+    for finding in reported:
+        if finding.reason not in _EXPLAINED:
+            yield finding
     async for finding in _parents(reader, ref, obj):
         yield finding
     async for finding in _backends(reader, ref, backends.of_route(obj)):
         yield finding
     for finding in reported:
-        if finding.reason not in _EXPLAINED or reader.denied:
+        if finding.reason in _EXPLAINED and reader.denied:
             yield finding
 
 
@@ -167,7 +174,7 @@ async def _parents(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
             yield Finding(wanted, 'MissingGateway', message, (), advice)
             continue
         if found := await reader.get(wanted):
-            async for finding in gateway(reader, wanted, found):
+            async for finding in gateway(reader, wanted, found, parent.get('sectionName')):
                 yield finding
         if parent not in answered:
             message = f'No controller has attached the route to Gateway {wanted.name} yet.'

@@ -198,8 +198,11 @@ async def job(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     else:
         running = Finding(ref, 'Running', f'The Job has {counted(active, "active pod")}.', severity='waiting')
         yield await _failed_create(reader, ref, obj, lacking=not active) or running
-    async for finding in pods.unready(reader, await _owned(reader, PODS, obj)):
+    own = await _owned(reader, PODS, obj)
+    async for finding in pods.unready(reader, own):
         yield finding
+    if own and (blocked := await policies.dns(reader, own[-1])):
+        yield blocked
 
 
 async def cronjob(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:

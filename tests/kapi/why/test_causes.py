@@ -11,7 +11,7 @@ import yaml
 
 from kapi.why import remedies
 from kapi.why.ports import mismatch
-from kcore.contracts.ingress import HTTPROUTES, INGRESSES
+from kcore.contracts.ingress import GATEWAYS, HTTPROUTES, INGRESSES
 from kcore.meta.gvk import EVENTS, NODES
 from tests.kapi.why.stage import WEB, Stage, make, pod, service, workload
 
@@ -178,6 +178,13 @@ async def test_the_advised_commands_create_the_missing_classes(cluster):
     await cluster.says('pod/x', 'running and ready')
 
 
+async def test_a_pod_whose_volume_cannot_be_provisioned_does_not_blame_the_scheduler(cluster):
+    size = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
+    claim = make('PersistentVolumeClaim', 'data', spec=size | {'volumeMode': 'Block'})
+    await cluster.set_up(claim, pod({'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'data'}}]}))
+    assert 'schedulerName' not in await cluster.says('pod/x', 'Block is not supported', 'has chosen a node')
+
+
 async def test_an_ingress_shows_a_wrong_port_a_missing_certificate_and_the_warnings_that_still_hold(cluster):
     (*_, made) = await cluster.apply(service(), ingress(8080, tls=[{'secretName': 'tls'}]))
     about = {'kind': 'Ingress', 'namespace': 'default', 'name': 'web', 'uid': made['metadata']['uid']}
@@ -202,6 +209,16 @@ async def test_a_route_shows_a_missing_gateway_a_missing_backend_and_a_refusal_o
     parent = {'parentRef': route['spec']['parentRefs'][0], 'controllerName': 'a.b/c', 'conditions': conditions}
     await cluster.client.patch(HTTPROUTES, 'r', {'status': {'parents': [parent]}}, 'default', subresource='status')
     await cluster.says('httproute/r', 'At g, the route has Accepted=False: no match', 'Make spec.hostnames fit')
+    listeners = [{'name': 'web', 'port': 80, 'protocol': 'HTTP'}]
+    await cluster.apply(
+        make('Gateway', 'g', GATEWAY_API, spec={'gatewayClassName': 'kubeling', 'listeners': listeners})
+    )
+    failed = [conditions[0] | {'type': kind, 'message': 'no Secret'} for kind in ('ResolvedRefs', 'Programmed')]
+    status = {'listeners': [{'name': 'tls', 'attachedRoutes': 0, 'supportedKinds': [], 'conditions': failed}]}
+    await cluster.client.patch(GATEWAYS, 'g', {'status': status}, 'default', subresource='status')
+    assert (await cluster.says('httproute/r', 'Listener tls has ResolvedRefs=False')).count('no Secret') == 1
+    await cluster.patch('httproute/r', {'spec': {'parentRefs': [{'name': 'g', 'sectionName': 'web'}]}})
+    assert 'Listener tls' not in await cluster.says('httproute/r')
 
 
 async def test_a_stateful_set_that_waits_for_a_broken_pod_of_an_old_template_says_to_delete_it(cluster):
