@@ -16,7 +16,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.times import age
 
 VISITS_MAX = 100_000
-"""Values that the path of one cell may visit. Unions and `..` multiply them."""
+"""The most values that the path of one cell may visit. Unions and `..` multiply them."""
 _AGE = Col('Age', lambda obj, now: age(obj['metadata'].get('creationTimestamp'), now), 'date',
            description='Time since the object was created.')  # fmt: skip
 

@@ -68,7 +68,10 @@ class CustomStrategy(Strategy):
             meta['generation'] = int(old['metadata'].get('generation') or 0) + 1
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
-        """Upstream spares an applied null as unchanged, because it also reads a missing status as nil."""
+        """Drop an applied null status if the stored object has none.
+
+        Upstream reads both as nil, and so sees no change.
+        """
         if new.get('status') is None and 'status' not in old:
             new.pop('status', None)
 

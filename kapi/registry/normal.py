@@ -50,7 +50,7 @@ def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
 
 
 def _kept(node: Node | None, new: Any, old: Any) -> Any:
-    """Only the parts that differ are visited."""
+    """`new` with the stored text of each equivalent amount in `old`. Only the parts that differ are visited."""
     if node is None or type(new) is not type(old):
         return new
     if type(new) is dict:
@@ -78,7 +78,7 @@ def empties(node: Node, value: Any, path: Path = ()) -> Iterator[Path]:
 
 
 def dropped(obj: Obj, paths: Iterable[Path]) -> list[str]:
-    """The top-level fields in which one of these paths has no value; a default may have filled the others."""
+    """The top-level fields in which one of the empty `paths` was dropped. A default may have filled the other paths."""
     return sorted({str(path[0]) for path in paths if reduce(_step, path, obj) is None})
 
 

@@ -21,9 +21,12 @@ Cause = Literal[
 
 
 RESET_FOR_STATUS = ('labels', 'annotations', 'finalizers', 'ownerReferences', 'deletionTimestamp', 'selfLink')
-"""A value for `Strategy.status_keeps`. Source: metav1.ResetObjectMetaForStatus."""
+"""The metadata that upstream's usual status write keeps, for `Strategy.status_keeps`.
+
+Source: metav1.ResetObjectMetaForStatus.
+"""
 STATUS_OWNS_NO_METADATA: Mapping[str, Obj] = MappingProxyType({'status': {'f:metadata': {}}})
-"""A value for `Strategy.unowned`."""
+"""A `Strategy.unowned` with which a write through /status owns no metadata."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +64,7 @@ class Strategy:
     separates_status = True
     """Whether an update leaves the status to /status, and each of the two owns only its part. False for ServiceCIDR."""
     tells_empty: tuple[str, ...] = ()
-    """Top-level fields that upstream compares with reflect.DeepEqual, to which an empty list or map is not nil."""
+    """Top-level fields in which an empty list or map differs from nil, because upstream uses reflect.DeepEqual."""
     keeps_normal_form = False
     """Defaults and `prepare` leave a new object in its normal form, which saves a pass over it."""
     status_keeps: tuple[str, ...] = ()
@@ -110,7 +113,7 @@ class Strategy:
         yield from ()
 
     def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> Iterable[Invalid]:
-        """Count an update as a change of these fields of `tells_empty`, in which it has sent an empty list or map."""
+        """Count an update as a change, because it has sent an empty list or map in these fields of `tells_empty`."""
         new['metadata']['generation'] = int(old['metadata'].get('generation') or 0) + 1
         return ()
 

@@ -66,7 +66,10 @@ class Context:
     """What an update through this URL may change."""
     warnings: list[str] = field(default_factory=list)
     empties: list[Path] = field(default_factory=list)
-    """Shared with `Write.empties`, because a patch is decoded during the write."""
+    """The paths of the request's empty lists and maps.
+
+    `Write.empties` shares it, because a patch is decoded during the write.
+    """
     reply: Reply | web.StreamResponse | None = None
     answer_headers: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)

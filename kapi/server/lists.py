@@ -75,7 +75,7 @@ def _whole_bytes_max(ctx: Context) -> int:
 async def _chunks(
     head: bytes, items: Sequence[bytes], comma: bytes, tail: bytes, skip: int = 0
 ) -> AsyncIterator[bytes]:
-    """Each item loses its first `skip` bytes."""
+    """Join the items of a list into chunks of about CHUNK_BYTES. Each item loses its first `skip` bytes."""
     start = size = 0
     for at, item in enumerate(items):
         if size > CHUNK_BYTES:

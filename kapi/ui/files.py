@@ -18,7 +18,7 @@ from kcore.logql.fields import RULE
 
 ROOT = Path(__file__).with_name('static')
 LEVELS = ROOT / 'levels.js'
-"""This module is generated, so that the dashboard detects log levels by the rule of the log store."""
+"""The path of a generated module, with which the dashboard detects log levels by the rule of the log store."""
 PAGES = {'/ui/': 'index.html', '/swagger-ui/': 'swagger.html'}
 TYPES = {'.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml', '.txt': 'text/plain'}
 HEADERS = {
@@ -33,9 +33,15 @@ POLICY = (
     "style-src-attr 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; "
     "frame-ancestors 'none'"
 )
-"""`script-src 'self'` would admit scripts of pods, which the proxy subresources serve from this origin."""
+"""The Content-Security-Policy.
+
+`script-src 'self'` would admit scripts of pods, which the proxy subresources serve from this origin.
+"""
 NO_MARKUP_FROM_STRINGS = "; require-trusted-types-for 'script'; trusted-types 'none'"
-"""Not for Swagger UI, which renders Markdown through a sanitizer."""
+"""The policy's demand for Trusted Types.
+
+Swagger UI does not get it, because it renders Markdown through a sanitizer.
+"""
 
 
 def serves(path: str) -> bool:
@@ -74,7 +80,7 @@ def _page(request: web.BaseRequest, path: str) -> web.Response:
 
 @cache
 def _files() -> dict[str, Path]:
-    """By URL path. Vendored files are stored compressed."""
+    """The static files by URL path. Vendored files are stored compressed."""
     found = {f'/ui/{file.relative_to(ROOT).as_posix()}'.removesuffix('.gz'): file for file in ROOT.rglob('*')}
     return {path: file for path, file in found.items() if Path(path).suffix in TYPES} | {'/ui/levels.js': LEVELS}
 

@@ -20,9 +20,9 @@ Fetch = Callable[[Obj], Awaitable[Obj]]
 log = structlog.get_logger('kapi.usage')
 
 DEADLINE_S = 5.0
-"""What a node agent gets to answer; figures of a slower one are missing from the answer."""
+"""How long a node agent may take to answer. The figures of a slower one are missing from the response."""
 KEPT_S = 2.0
-"""How long an agent's answer is good for others who ask; agents sample every 10 s."""
+"""How long an agent's answer is cached; agents sample every 10 s."""
 AVOIDED_S = 10.0
 """How long an agent that did not answer is not asked."""
 
@@ -35,17 +35,17 @@ class Unreachable(Exception):
 class _Asked:
     task: asyncio.Task[Obj | None]
     good_until: float = float('inf')
-    """Monotonic seconds; for ever while it runs."""
+    """The monotonic time until which the answer is cached; infinite while the request runs."""
 
 
 class Figures:
     def __init__(self, fetch: Fetch, clock: Clock) -> None:
-        """fetch:  a node's summary, given the Node. Raises Unreachable."""
+        """`fetch` gives the summary of a Node, or raises Unreachable."""
         self._fetch, self._clock = fetch, clock
         self._asked: dict[str, _Asked] = {}
 
     async def of(self, nodes: Collection[Obj]) -> Mapping[str, Obj]:
-        """Node name → summary, of those that answer."""
+        """The summaries of the nodes that answer, by node name."""
         now = self._clock.monotonic()
         for name in [n for n, a in self._asked.items() if a.good_until < now]:
             del self._asked[name]

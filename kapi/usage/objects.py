@@ -20,7 +20,7 @@ _NANO = Decimal('1e-9')
 
 
 def _usage(stats: Obj) -> Obj | None:
-    """None before there is a rate."""
+    """The cpu and memory usage in an agent's stats; None until there is a cpu rate."""
     cpu, memory = stats.get('cpu') or {}, stats.get('memory') or {}
     if cpu.get('usageNanoCores') is None or memory.get('workingSetBytes') is None:
         return None
@@ -51,14 +51,14 @@ def _measured(kind: Kind, of: Obj, stats: Obj, now: datetime) -> Obj:
 
 
 def of_node(node: Obj, summary: Obj | None, now: datetime) -> Obj | None:
-    """None: there are no figures."""
+    """A node's NodeMetrics; None if there are no figures."""
     stats = (summary or {}).get('node') or {}
     usage = _usage(stats)
     return None if usage is None else {**_measured(nodemetrics.KIND, node, stats, now), 'usage': usage}
 
 
 def of_pods(pods: Iterable[Obj], summaries: Mapping[str, Obj], now: datetime) -> list[Obj]:
-    """The running pods that have figures for all of their running containers."""
+    """The PodMetrics of the running pods that have figures for all of their running containers."""
     known = {
         (node, p['podRef']['namespace'], p['podRef']['name']): p for node, s in summaries.items() for p in s['pods']
     }

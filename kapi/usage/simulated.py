@@ -14,7 +14,7 @@ WINDOW_S = 10
 
 
 def summaries(nodes: Iterable[str], pods: Iterable[Obj], now: datetime) -> dict[str, Obj]:
-    """By node name, in the format of an agent's /stats/summary."""
+    """The summary of each simulated node by name, in the format of an agent's /stats/summary."""
     stamp = format_time(now)
     found: dict[str, list[Obj]] = {name: [] for name in nodes}
     for pod in pods:

@@ -38,7 +38,7 @@ class _Series:
     labels: Mapping[str, str] = field(default_factory=dict)
     cores: array[float] = field(default_factory=_ring)
     memory: array[float] = field(default_factory=_ring)
-    """0 where there is no sample."""
+    """The memory samples in bytes; 0 where there is no sample."""
 
 
 class Trends:

@@ -25,14 +25,14 @@ def _changes(path: str) -> Wanted:
 
 
 def _is_intent(change: Change) -> bool:
-    """A creation, a deletion or a new spec, as opposed to a report."""
+    """Whether a change expresses an intent (a creation, a deletion or a new spec) rather than a report."""
     if not change.old or change.requests_deletion:
         return True
     return bool(_changes('metadata.generation')(change)) if 'generation' in meta(change.new) else not change.status_only
 
 
 def _questions(ref: Ref, obj: Obj, *, gone: bool) -> Iterator[tuple[str, str | Wanted]]:
-    """Each with the path of the field whose last change answers it, or with a test for that change."""
+    """The questions to answer about an object, each with the field whose last change answers it, or a test for it."""
     if gone or deleting(obj):
         yield 'Who deleted it?', lambda change: change.requests_deletion or not change.old
         return
@@ -54,7 +54,7 @@ def _questions(ref: Ref, obj: Obj, *, gone: bool) -> Iterator[tuple[str, str | W
 
 
 async def chains(reader: Reader, ref: Ref, obj: Obj, *, gone: bool) -> list[Obj]:
-    """Questions that the object's creation answers share its chain, which comes last."""
+    """The chains of causes for an object. Questions that its creation answers share one chain, which comes last."""
     found: list[Obj] = []
     origin = await reader.last_change(ref, _changes('metadata.uid'))
     created = origin if origin is not None and origin.record.type == 'created' else None
@@ -73,7 +73,7 @@ async def chains(reader: Reader, ref: Ref, obj: Obj, *, gone: bool) -> list[Obj]
 
 
 def _managers(ref: Ref, obj: Obj, path: str) -> list[Obj]:
-    """For a change that the history lacks, managedFields still name the program that set the field last."""
+    """The program that last set a field, from managedFields, for a change that the history lacks."""
     owned = '.f:'.join(['fieldsV1', *path.split('.')])
     entries = [entry for entry in meta(obj).get('managedFields') or () if get_path(entry, owned) is not None]
     return [
@@ -88,7 +88,7 @@ def _managers(ref: Ref, obj: Obj, path: str) -> list[Obj]:
 
 
 async def deletion_chain(reader: Reader, ref: Ref) -> list[Obj]:
-    """For a missing object that another one needs."""
+    """The chain of causes for the deletion of an object that another one needs."""
     change = await reader.last_change(ref, lambda c: c.requests_deletion)
     return [{'question': f'Who deleted {ref.label}?', 'steps': await _steps(reader, change)}] if change else []
 
@@ -106,14 +106,18 @@ async def _steps(reader: Reader, change: Change) -> list[Obj]:
 
 
 async def _before(reader: Reader, ref: Ref | None, effect: Change, wanted: Wanted) -> Change | None:
-    """Every cause has a lower revision than its effect, so a chain has no cycle."""
+    """The last wanted change of `ref` before `effect`. Every cause has a lower revision, so a chain has no cycle."""
     if ref is None:
         return None
     return await reader.last_change(ref, lambda c: c.record.rv < effect.record.rv and wanted(c), effect.record.at)
 
 
 async def _stated(reader: Reader, change: Change) -> list[Change]:
-    """The trigger. If that was only a report, such as a pod that became ready, also the goal of the controller."""
+    """The causes that a controller stated for a change.
+
+    That is its trigger, and if the trigger was only a report, such as a pod that became ready, also the controller's
+    goal.
+    """
     key, _, version = change.cause.trigger.rpartition('@')
     reconciled = reader.ref(REGISTRY + change.cause.object.rpartition('@')[0])
     trigger = await _before(reader, reader.ref(REGISTRY + key), change, lambda c: str(c.record.rv) == version)
@@ -126,7 +130,10 @@ async def _stated(reader: Reader, change: Change) -> list[Change]:
 
 
 async def _inferred(reader: Reader, change: Change) -> list[Change]:
-    """The owner explains a deletion after its own, and the writes of the program that created the object."""
+    """The cause of a change, inferred from the object's owner.
+
+    The owner explains a deletion after its own, and the writes of the program that created the object.
+    """
     owners = meta(change.new).get('ownerReferences') or [None]
     reference = controller_of(change.new) or owners[0]
     cause = await _before(reader, reader.referred(reference, change.ref.namespace), change, _is_intent)

@@ -45,7 +45,7 @@ async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
 
 
 async def _unbound(reader: Reader, spec: Obj, event: Obj) -> tuple[str, list[str]]:
-    """The cause as a clause, and the advice. There is none while the built-in provisioner works."""
+    """Why a claim is unbound, as a clause, and the advice. There is none while the built-in provisioner works."""
     name, said = spec.get('storageClassName'), event.get('message', '')
     if volume := spec.get('volumeName'):
         if await reader.is_missing(Ref(PERSISTENTVOLUMES, '', volume)):
@@ -71,7 +71,10 @@ async def _unbound(reader: Reader, spec: Obj, event: Obj) -> tuple[str, list[str
 
 
 async def _stranded(reader: Reader, ref: Ref, name: str) -> Finding | None:
-    """If no node has the volume of a bound claim. That takes the rights to read the volume and to list nodes."""
+    """A finding if no node has the volume of a bound claim.
+
+    It needs the rights to read the volume and to list nodes.
+    """
     source = Ref(PERSISTENTVOLUMES, '', name)
     volume = await reader.get(source) if await reader.allowed(source) and await reader.allowed(Ref(NODES)) else None
     terms = get_path(volume or {}, 'spec.nodeAffinity.required.nodeSelectorTerms') or ()

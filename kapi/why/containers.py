@@ -25,7 +25,7 @@ _KILLED = frozenset({137, 143})
 _NO_OBSTACLE = frozenset(
     {'ContainerCreating', 'PodInitializing', 'CrashLoopBackOff', 'RunContainerError', 'PostStartHookError'}
 )
-"""Reasons of a waiting container that is starting, or whose last end tells more."""
+"""The waiting reasons of a container that is just starting, or whose last termination tells more."""
 
 
 class Container:
@@ -67,7 +67,7 @@ class Container:
         return Finding(self._ref, reason, message, [detail], [advice_for(STARTS, detail)])
 
     async def _ended(self, end: Obj, *, previous: bool) -> Finding:
-        """previous: a later attempt has begun."""
+        """The finding for a terminated container. `previous` means that a later attempt has begun."""
         if end.get('reason') == 'StartError':
             return self._not_started('StartError', end.get('message') or '')
         if end.get('reason') == 'ContainerStatusUnknown':
@@ -83,7 +83,10 @@ class Container:
         code, when = end.get('exitCode', 0), ago(self._reader, end.get('finishedAt'))
 
         def explains(event: Obj) -> bool:
-            """Repeated events are throttled, so the event of the last kill may be missing."""
+            """Whether the event explains this termination.
+
+            Repeated events are throttled, so the event of the last kill may be missing.
+            """
             return bool(event) and (
                 code in _KILLED or (event.get('lastTimestamp') or '') > (end.get('startedAt') or '')
             )

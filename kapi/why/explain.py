@@ -39,7 +39,7 @@ RULES: dict[str, Callable[[Inquiry, Ref, Obj], Findings]] = {
 
 
 async def explain(reader: Inquiry, ref: Ref) -> Obj:
-    """The user may get the object. Raises NotFound if nothing is known about it."""
+    """Explain an object that the user may get. Raises NotFound if nothing is known about it."""
     notes = reader.notes
     try:
         await reader.history.settle()

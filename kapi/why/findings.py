@@ -22,7 +22,7 @@ Severity = Literal['problem', 'waiting', 'info']
 SEVERITIES: tuple[Severity, ...] = ('problem', 'waiting', 'info')
 NAMES_MAX = 5
 COMPARED_MAX = 200
-"""Label sets that are compared with a selector, and the characters of each."""
+"""The most label sets that are compared with a selector, and the most characters of each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Finding:
     advice: Sequence[str] = ()
     severity: Severity = 'problem'
     table: Sequence[Sequence[str]] = ()
-    """The first row names the columns."""
+    """A table of evidence, whose first row names the columns."""
     output: Sequence[str] = ()
     """The last lines of a container's log."""
 
@@ -60,7 +60,7 @@ async def events_of(reader: Reader, obj: Obj) -> list[Obj]:
 
 
 async def selected_pods(reader: Reader, namespace: str, selector: LabelSelector) -> list[Obj]:
-    """Without finished pods."""
+    """The unfinished pods that a selector matches."""
     return [
         p for p in await reader.objects(PODS, namespace) if selector.matches(labels_of(p)) and not is_pod_finished(p)
     ]

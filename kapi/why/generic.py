@@ -27,7 +27,7 @@ _FINALIZERS = {
 
 
 async def deletion(reader: Reader, ref: Ref, obj: Obj) -> Findings:
-    """For an object with a deletionTimestamp."""
+    """The findings for an object with a deletionTimestamp."""
     finalizers = meta(obj).get('finalizers') or ()
     for index, name in enumerate(finalizers[:SHOWN_MAX]):
         yield await _finalizer(reader, ref, obj, name, index)
@@ -103,7 +103,7 @@ async def fights(reader: Reader, ref: Ref) -> Findings:
 
 
 async def reported(reader: Reader, ref: Ref, obj: Obj) -> Findings:
-    """For a kind without rules of its own. A custom resource's status may have any shape."""
+    """The findings for a kind without rules of its own. A custom resource's status may have any shape."""
     conditions = get_path(obj, 'status.conditions')
     for c in (c for c in conditions if isinstance(c, dict)) if isinstance(conditions, list) else ():
         kind, holds = c.get('type'), c.get('status') == 'True'

@@ -23,7 +23,7 @@ _NO_LOGIN = 'FailedToRetrieveImagePullSecret'
 async def advice(
     reader: Reader, pod: Obj, container: Obj, reason: str, *, error: str, events: Sequence[Obj]
 ) -> list[str]:
-    """reason: a key of PROBLEMS. events: those of the pod."""
+    """Advice for an image problem. `reason` is a key of PROBLEMS, and `events` are those of the pod."""
     if reason == 'InvalidImageName':
         return ['Write the image as [REGISTRY/]NAME[:TAG], with a lowercase name and without a scheme.']
     image, always = _short(container.get('image', '')), container.get('imagePullPolicy') == 'Always'

@@ -18,17 +18,20 @@ from kcore.meta.objects import Obj, name_of, namespace_of, spec_of
 
 LINES_MAX, LINE_CHARS_MAX = 10, 500
 QUESTIONS_MAX, ANSWER_S = 10, 2.0
-"""Of one explanation to the node agents. No question follows one that was not answered in time."""
+"""The most requests of one explanation to node agents, and the timeout of each. None follows one that timed out."""
 
 Agents = Callable[[str, str, Mapping[str, str]], Awaitable[bytes | None]]
-"""Sends a GET with a path and parameters to the agent of a node. None: it has no such thing. Raises Unreachable."""
+"""Sends a GET with a path and parameters to a node's agent.
+
+Gives None if the agent has no such thing. Raises Unreachable.
+"""
 Sockets = list[tuple[str, int]]
 """The addresses and TCP ports on which a pod listens."""
 
 
 class Inquiry(Reader):
     def __init__(self, agents: Agents, *sources: Any) -> None:
-        """sources: the arguments of `Reader`."""
+        """`sources` are the arguments of `Reader`."""
         super().__init__(*sources)
         self.notes: list[str] = []
         """Why the explanation may be incomplete."""
@@ -47,12 +50,12 @@ class Inquiry(Reader):
         return [line if len(line) <= LINE_CHARS_MAX else f'{line[:LINE_CHARS_MAX]}…' for line in lines]
 
     async def sockets(self, pod: Obj) -> Sockets | None:
-        """None if they are unknown, as for a pod on the machine's network."""
+        """The sockets on which a pod listens; None if they are unknown, as for a pod on the machine's network."""
         text = await self._ask(pod, f'/sockets/{namespace_of(pod)}/{name_of(pod)}', {})
         return [(address, port) for address, port in orjson.loads(text)] if text else None
 
     async def _ask(self, pod: Obj, path: str, params: Mapping[str, str]) -> bytes | None:
-        """Everything that an agent tells about a pod takes the right to read the pod's log."""
+        """Ask a pod's agent. Every such answer needs the right to read the pod's log."""
         node, key = spec_of(pod).get('nodeName'), f'{path} {params}'
         if not await self.allowed(Ref.of(PODS, pod), 'log'):
             self.denied['get pods/log'] = None

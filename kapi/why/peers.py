@@ -54,7 +54,7 @@ async def include(reader: Inquiry, peers: Iterable[Peer], part: Obj) -> bool:
 
 
 def _in_block(block: Obj, address: str) -> bool:
-    """An unknown address may be in any block."""
+    """Whether an ipBlock contains the address. An unknown address may be in any block."""
     try:
         whole, *exceptions = (ip_network(text, strict=False) for text in (block['cidr'], *(block.get('except') or ())))
     except ValueError:  # an earlier release did not validate it, and the agents ignore it
@@ -73,7 +73,10 @@ async def why_empty(reader: Inquiry, policy: Obj, peer: Obj) -> str:
 
 
 async def _examine(reader: Inquiry, group: Group, only: str) -> str:
-    """only: the namespace of a peer without a namespaceSelector."""
+    """Why a peer group matches no pod; empty if it may.
+
+    `only` is the namespace of a peer without a namespaceSelector.
+    """
     if not only and not await reader.may(Ref(NAMESPACES)):
         return ''
     everywhere = [] if only else await reader.objects(NAMESPACES)

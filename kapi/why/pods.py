@@ -28,11 +28,11 @@ from kcore.meta.objects import (
 from kcore.meta.podrefs import named_in
 
 SAMPLES_MAX = 5
-"""Of many pods, one of each state is explained, up to this many."""
+"""The most pods that are explained out of many, one for each state."""
 _CREATE = {'configmaps': (CONFIGMAPS, 'configmap'), 'secrets': (SECRETS, 'secret generic')}
 _SETUP_FAILURES = frozenset({'FailedMount', 'FailedAttachVolume', 'FailedCreatePodSandBox'})
 _SURPRISES = frozenset({'ImageStandIn', 'SharedNetwork', 'SecurityNotEnforced', 'VolumesLost', 'FailedPreStopHook'})
-"""Warnings about a pod that runs, but otherwise than its author expects."""
+"""The reasons of warnings about a pod that runs, but not as its author expects."""
 _EVICTIONS = {
     'Evicted': ('by its node, for lack of a resource', 'Set requests and limits that cover what the pod uses.'),
     'PreemptionByScheduler': ('to make room for a pod of higher priority', 'Add capacity, or raise its priority.'),

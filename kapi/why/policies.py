@@ -1,4 +1,4 @@
-"""What NetworkPolicies block: a pod's DNS, the clients of a Service, the built-in ingress. And mistakes in a policy."""
+"""Explains what NetworkPolicies block (DNS, a Service's clients, the built-in ingress), and mistakes in a policy."""
 
 from __future__ import annotations
 
@@ -89,7 +89,10 @@ async def dns(reader: Inquiry, pod: Obj) -> Finding | None:
 
 
 async def of_service(reader: Inquiry, ref: Ref, pod: Obj, ports: Mapping[peers.Port, Obj]) -> Findings:
-    """pod: one of its backends. ports: the Service's ports, by their target in that pod."""
+    """Findings for policies that block a Service.
+
+    `pod` is one of its backends, and `ports` are its ports by their target in that pod.
+    """
     if not (policies := await isolating(reader, pod, 'Ingress')):
         return
     proxied, (_, proxy) = await backends.proxied(reader, ref), built_in('')
@@ -119,7 +122,7 @@ def _peer_lines(allowed: Sequence[peers.Peer], empty: Sequence[str]) -> Iterable
 
 
 async def mistakes(reader: Inquiry, ref: Ref, policy: Obj) -> Findings:
-    """Rules that have no effect."""
+    """Findings for the rules of a policy that have no effect."""
     for direction in _PREPOSITIONS:
         if direction not in _directions(policy):
             if spec_of(policy).get(direction.lower()):

@@ -13,12 +13,12 @@ from kcore.meta.objects import Obj, status_of
 
 class Mismatch(NamedTuple):
     cause: str
-    """A clause that begins in lower case."""
+    """The cause of the mismatch, as a clause that begins in lower case."""
     advice: str
 
 
 def number_of(pod: Obj, port: int | str, protocol: str = 'TCP') -> int | None:
-    """None if the pod has no port of this name."""
+    """The number of a pod's port, given by number or name; None if the pod has no port of this name."""
     if isinstance(port, int):
         return port
     return next((number for *named, number in named_ports(pod) if named == [port, protocol]), None)

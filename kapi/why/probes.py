@@ -30,7 +30,10 @@ async def refusal(reader: Inquiry, pod: Obj, probe: Obj, result: str) -> Mismatc
 
 
 def advice(kind: str, probe: Obj, result: str, refused: Mismatch | None) -> str:
-    """kind: liveness, readiness or startup. result: the message of its last failure."""
+    """Advice for a failing probe.
+
+    `kind` is liveness, readiness or startup, and `result` the message of its last failure.
+    """
     return f'The {kind}Probe {_action(probe)}. {refused.advice if refused else advice_for(_RESULTS, result)}'
 
 

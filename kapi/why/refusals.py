@@ -57,7 +57,10 @@ _KINDS = (
 
 
 def refusal(ref: Ref, what: str, text: str) -> Finding:
-    """what: the refused action, as the start of a sentence. text: the server's message."""
+    """The finding for a refused write.
+
+    `what` is the action, as the start of a sentence, and `text` the server's message.
+    """
     for pattern, reason, why, advice in _KINDS:
         if match := re.search(pattern, text):
             message = f'{what} was refused: {why.format(*match.groups())}.'

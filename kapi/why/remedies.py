@@ -90,7 +90,7 @@ ENDINGS: Remedies = (
     (r'^NodePorts', 'Another pod of the node has the same hostPort. Choose another port, or use a Service.'),
     (r'^SysctlForbidden', 'Remove that entry from securityContext.sysctls.'),
 )
-"""For the reason of a pod that its node has ended."""
+"""The remedies for the reasons with which a node ends a pod."""
 
 OUTPUTS: Remedies = (
     (
@@ -99,11 +99,11 @@ OUTPUTS: Remedies = (
         'Pass it status.podIP as its advertise address, or turn its clustering off.',
     ),
 )
-"""For the output of programs that fail here and not on other clusters."""
+"""The remedies for the output of programs that fail here but not on other clusters."""
 
 
 def advice_for(remedies: Remedies, message: str | None) -> str:
-    """Empty if no remedy fits."""
+    """The advice of the first remedy that matches the message; empty if none does."""
     for pattern, advice in remedies:
         if match := re.search(pattern, (message or '')[:MESSAGE_CHARS_MAX]):
             return advice.format(*match.groups())

@@ -25,7 +25,7 @@ from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, status_of
 BACKENDS_MAX = 200
 _HARMLESS = frozenset({'IgnoredAnnotation', 'InvalidAnnotation'})
 _EXPLAINED = frozenset({'BackendNotFound', 'UnknownClass', 'UnknownParent'})
-"""The causes of these warnings are found in the objects, unless the user may not read those."""
+"""The warnings whose causes are found in the objects, unless the user may not read those."""
 _NOT_RUNNING = 'If this lasts, check that the controller runs. For the built-in one: `kctl cluster status`.'
 _CONDITIONS = {
     'Pending': _NOT_RUNNING,
@@ -128,7 +128,7 @@ def _failed(ref: Ref, subject: str, conditions: Iterable[Obj] | None) -> Iterato
 
 
 async def gateway(reader: Inquiry, ref: Ref, obj: Obj, section: str | None = None) -> Findings:
-    """With a section, the other listeners are left out."""
+    """The findings for a Gateway. With a `section`, its other listeners are left out."""
     name, status = spec_of(obj)['gatewayClassName'], status_of(obj)
     if await reader.is_missing(Ref(GATEWAYCLASSES, '', name)):
         yield _missing_class(ref, GATEWAYCLASSES, name, 'controllerName', 'Or set gatewayClassName: kubeling.')
@@ -142,7 +142,7 @@ async def gateway(reader: Inquiry, ref: Ref, obj: Obj, section: str | None = Non
 
 
 async def route(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    """An HTTPRoute or a GRPCRoute."""
+    """The findings for an HTTPRoute or a GRPCRoute."""
     if not spec_of(obj).get('parentRefs'):
         yield Finding(ref, 'NoParent', 'The route names no Gateway.', (), ['Add one to spec.parentRefs.'])
     reported = [

@@ -18,7 +18,7 @@ from kcore.meta.podresources import exactly, pod_total
 from kcore.meta.times import parse_time
 
 ROWS_MAX = 50
-"""With more nodes, those with equal verdicts share a row."""
+"""The most rows of the verdict table. With more nodes, those with equal verdicts share a row."""
 _CORDON_TAINT = 'node.kubernetes.io/unschedulable'
 _ADVICE = {
     'Too many pods': 'A node runs its maximum number of pods. Delete pods or add a node.',

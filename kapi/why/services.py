@@ -18,7 +18,7 @@ from kcore.meta.podresources import long_running
 from kcore.meta.selectors import from_labels
 
 PORTS_MAX = 20
-"""Of a Service, which are compared with a pod's sockets and policies. Also the Services behind one policy."""
+"""The most ports of a Service that are checked against a pod, and the most Services examined for one policy."""
 
 
 async def service(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
@@ -78,7 +78,10 @@ async def _no_match(reader: Inquiry, ref: Ref, selector: Obj) -> Finding:
 
 
 def _ports(ref: Ref, spec: Obj, selected: Sequence[Obj], *, listening: bool) -> Iterator[Finding]:
-    """listening: the sockets of a pod are known, which tell more than the numbers that it declares."""
+    """Findings for target ports that the pods do not declare.
+
+    `listening` means that a pod's sockets are known, which tell more than its declared ports.
+    """
     declared = [port for pod in selected for c in long_running(spec_of(pod)) for port in c.get('ports') or ()]
     known = {f'{p[field]}/{protocol_of(p)}' for p in declared for field in ('name', 'containerPort') if field in p}
     details = [f'The pods declare: {listed(sorted(known)) or "no ports"}.']
@@ -113,7 +116,10 @@ def _refused(ref: Ref, pod: Obj, sockets: Sockets | None, targets: dict[Port, Ob
 
 
 async def policy(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    """A NetworkPolicy. Its effect is shown for the first pod that it selects, and for the Services of its pods."""
+    """The findings for a NetworkPolicy.
+
+    They show its effect on the first pod that it selects, and on the Services of its pods.
+    """
     selector = selector_of(obj)
     selected = await selected_pods(reader, ref.namespace, selector)
     if selected:

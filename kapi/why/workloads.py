@@ -40,7 +40,7 @@ async def _owned(reader: Inquiry, resource: Resource, owner: Obj) -> list[Obj]:
 
 
 async def workload(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    """A Deployment, ReplicaSet, ReplicationController, StatefulSet or DaemonSet."""
+    """The findings for a Deployment, ReplicaSet, ReplicationController, StatefulSet or DaemonSet."""
     spec, status = spec_of(obj), status_of(obj)
     wanted = spec.get('replicas') or status.get('desiredNumberScheduled') or 0
     ready = status.get('readyReplicas') or status.get('numberReady') or 0
@@ -71,7 +71,7 @@ async def workload(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 
 def _idle(ref: Ref, obj: Obj) -> Finding:
-    """For a workload that wants no pods."""
+    """The finding for a workload that wants no pods."""
     if ref.resource.kind != 'DaemonSet':
         return Finding(ref, 'Replicas', f'The {ref.resource.kind} is scaled to 0 replicas.', severity='info')
     selector = get_path(obj, 'spec.template.spec.nodeSelector')
@@ -81,7 +81,7 @@ def _idle(ref: Ref, obj: Obj) -> Finding:
 
 
 def _outdated(ref: Ref, obj: Obj, own: Sequence[Obj]) -> Iterator[Finding]:
-    """An ordered StatefulSet does not replace a broken pod, even after its template was corrected."""
+    """A finding if an ordered StatefulSet waits for a broken old pod, which it does not replace after a correction."""
     current = status_of(obj).get('updateRevision')
     old = [p for p in own if labels_of(p).get('controller-revision-hash') != current and not deleting(p)]
     stuck = [name_of(pod) for pod in old if not is_pod_ready(pod)]
@@ -92,7 +92,7 @@ def _outdated(ref: Ref, obj: Obj, own: Sequence[Obj]) -> Iterator[Finding]:
 
 
 async def _failed_create(reader: Inquiry, ref: Ref, obj: Obj, *, lacking: bool) -> Finding | None:
-    """Only some kinds report this in a condition. The others emit an event."""
+    """The finding for pods that could not be created. Some kinds report this in a condition, the others in an event."""
     failure = get_condition(obj, 'ReplicaFailure')
     if failure is None and lacking:
         attempts = (e for e in await events_of(reader, obj) if e.get('reason') in {'FailedCreate', 'SuccessfulCreate'})

@@ -16,7 +16,7 @@ _FROZEN = 'field is immutable when `immutable` is set'
 
 
 class FreezableStrategy(PlainStrategy):
-    """A kind with the field `immutable`."""
+    """The strategy of a kind that has the field `immutable`."""
 
     def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> list[Invalid]:
         return [forbidden(key, _FROZEN) for key in fields if old.get('immutable') and not old.get(key)]

@@ -24,7 +24,7 @@ from kcore.meta.objects import Obj, condition_is, name_of, spec_of
 
 NODES, PODS = '/registry/nodes/', '/registry/pods/'
 _HISTORY_FIELDS = ('metadata.namespace', 'metadata.name', 'spec.nodeName')
-"""In the order of the fields of `Subject`."""
+"""The fields by which the usage history can be selected, in the order of the fields of `Subject`."""
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:

@@ -152,7 +152,7 @@ def test_the_table_of_definitions_shows_the_creation_time(env: Env) -> None:
     assert cells(KIND, thing({}, creationTimestamp=created), env.clock.wall()) == ['a', created]
 
 
-async def test_a_status_write_owns_the_metadata_that_it_sends_in_vain(custom, crd_tools):
+async def test_a_status_write_comes_to_own_the_labels_that_it_sends_although_they_are_ignored(custom, crd_tools):
     await custom.declare(crd_tools.definition(subresources={'status': {}}))
     await custom.create({})
     written = await custom.api.patch(f'{custom.path}/x/status', {'metadata': {'labels': {'a': 'b'}}, 'spec': {'a': 1}})

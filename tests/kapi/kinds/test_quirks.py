@@ -50,7 +50,7 @@ async def test_an_empty_list_or_map_is_a_change_where_upstream_compares_by_refle
     [('+1', '+1'), ('1.500', '1.500'), ('1E3', '1E3'), ('01Ki', '01Ki'), ('1.', '1.'), ('1.50', '1500m'),
      ('0.125', '125m'), ('+8Ki', '8Ki'), ('+1000', '1k'), ('+1Ei', '1Ei'), ('1.000001', '1001m')],
 )  # fmt: skip
-async def test_a_quantity_keeps_a_spelling_that_go_takes_for_canonical(api, sent, served):
+async def test_a_quantity_keeps_a_spelling_that_go_considers_canonical(api, sent, served):
     path = await stored(api, 'resourcequotas', spec={'hard': {'cpu': sent}})
     assert (await api.get(path)).json['spec']['hard'] == {'cpu': served}
 
@@ -67,7 +67,7 @@ async def test_the_amount_that_an_earlier_release_stored_as_canonical_text_is_no
     assert (await api.patch(path, {'spec': {'template': template('1.125')}})).json['metadata']['generation'] == 1
 
 
-async def test_only_a_real_write_checks_the_range_of_a_node_port(api):
+async def test_a_dry_run_does_not_check_the_range_of_a_node_port(api):
     service = {'metadata': {'name': 's'}, 'spec': {'type': 'NodePort', 'ports': [{'port': 80, 'nodePort': 44}]}}
     assert (await api.post(f'{CORE}/services?dryRun=All', service)).status == 201
     assert fields_of(await api.post(f'{CORE}/services', service)) == {'spec.ports[0].nodePort'}
@@ -80,13 +80,13 @@ async def test_the_status_of_a_service_range_is_written_and_owned_with_the_rest(
     assert 'f:status' in written['metadata']['managedFields'][0]['fieldsV1']
 
 
-async def test_the_row_of_an_address_has_an_age_without_a_column(api):
+async def test_the_row_of_an_ip_address_has_an_age_cell_without_a_column(api):
     path = await stored(api, 'ipaddresses', metadata={'name': '10.1.2.3'})
     table = (await api.get(path, headers=TABLE)).json
     assert (len(table['columnDefinitions']), len(table['rows'][0]['cells'])) == (2, 3)
 
 
-async def test_a_reviewed_token_that_begins_with_a_space_is_no_token(api, serve):
+async def test_a_reviewed_token_that_begins_with_a_space_counts_as_absent(api, serve):
     async def status(api):
         return (await api.post('/apis/authentication.k8s.io/v1/tokenreviews', {'spec': {'token': ' a'}})).json['status']
 
@@ -116,19 +116,19 @@ async def test_a_patch_with_a_repeated_key_gets_a_warning_or_a_strict_refusal(ap
 
 
 @pytest.mark.parametrize('plural', ['csidrivers', 'leases', 'priorityclasses', 'resourcequotas', 'servicecidrs'])
-async def test_an_update_of_these_kinds_does_not_check_the_name_prefix_again(api, plural):
+async def test_an_update_of_some_kinds_does_not_check_generate_name_again(api, plural):
     assert (await api.patch(await stored(api, plural), {'metadata': {'generateName': 'a:b'}})).status == 200
 
 
 @pytest.mark.parametrize('plural', ['servicecidrs', 'validatingadmissionpolicies', 'volumeattachments'])
-async def test_a_status_write_of_these_kinds_ignores_labels_but_not_the_uid(api, plural):
+async def test_a_status_write_of_some_kinds_ignores_labels_but_not_the_uid(api, plural):
     path = f'{await stored(api, plural)}/status'
     assert 'labels' not in (await api.patch(path, {'metadata': {'labels': {'a': 'b'}}})).json['metadata']
     assert fields_of(await api.patch(path, {'metadata': {'uid': 'other'}})) == {'metadata.uid'}
 
 
 @pytest.mark.parametrize(('plural', 'suffix'), [('csistoragecapacities', ''), ('volumeattachments', '/status')])
-async def test_these_writes_check_a_changed_name_prefix(api, plural, suffix):
+async def test_some_writes_check_a_changed_generate_name(api, plural, suffix):
     refused = await api.patch(await stored(api, plural) + suffix, {'metadata': {'generateName': 'a:b'}})
     assert fields_of(refused) == {'metadata.generateName'}
 
@@ -151,7 +151,7 @@ async def test_a_definition_is_checked_and_owned_as_upstream_does_in_odd_writes(
     assert applied.json['spec']['versions'][0]['subresources'] == {'status': {}}
 
 
-async def test_a_dry_run_through_a_view_shows_the_link_that_was_sent(api):
+async def test_a_dry_run_through_another_version_returns_the_self_link_that_was_sent(api):
     path = (await stored(api, 'horizontalpodautoscalers')).replace('/v2/', '/v1/')
     answer = await api.patch(f'{path}?dryRun=All', {'metadata': {'selfLink': 'a'}})
     assert answer.json['metadata']['selfLink'] == 'a'

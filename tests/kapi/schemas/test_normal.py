@@ -75,7 +75,7 @@ def test_the_one_pass_normaliser_agrees_with_the_full_check_and_is_idempotent(re
     assert verdicts == {True, False}
 
 
-def test_defaults_and_prepare_keep_a_pod_normal():
+def test_defaults_and_prepare_keep_a_pod_in_its_normal_form():
     schema, rng = schema_for(gvk.PODS), random.Random(1)
     assert pod.STRATEGY.keeps_normal_form
     for _ in range(500):

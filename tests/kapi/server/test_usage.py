@@ -174,7 +174,7 @@ async def test_the_view_role_may_read_pod_metrics_but_not_node_metrics(world: An
     assert (await vera.get(f'{GROUP}/nodes')).status == 403
 
 
-async def test_the_usage_history_is_bounded_keeps_deleted_pods_and_has_the_rights_of_the_metrics(
+async def test_the_usage_history_is_bounded_keeps_deleted_pods_and_needs_the_same_rights_as_metrics(
     world: Any, agent: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def memory(path: str, user: Any = world.api, **params: str) -> list[int]:

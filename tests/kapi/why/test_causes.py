@@ -38,7 +38,7 @@ def ingress(port: int = 80, **spec) -> dict:
 
 
 def role(*resources: str) -> list[dict]:
-    """For the user eve."""
+    """A Role and its binding that let the user eve read these resources."""
     rule = {'apiGroups': ['*'], 'resources': [*resources], 'verbs': ['get', 'list']}
     binding = {'roleRef': {'kind': 'Role', 'name': 'eve'}, 'subjects': [{'kind': 'User', 'name': 'eve'}]}
     api = 'rbac.authorization.k8s.io/v1'
@@ -46,7 +46,7 @@ def role(*resources: str) -> list[dict]:
 
 
 def advised(text: str, start: str) -> str:
-    """The text in backticks that begins so."""
+    """The first text in backticks that begins with `start`."""
     return re.search(f'`({re.escape(start)}.*?)`', text)[1]
 
 
@@ -106,7 +106,7 @@ async def test_a_pull_of_an_image_that_the_node_has_is_blamed_on_the_pull_policy
         (remedies.SETUPS, 'configmap references non-existent config key: a.ini', 'Add the key a.ini'),
     ],
 )
-def test_the_advice_fits_the_message_of_the_node(table, message, advice):
+def test_the_advice_matches_the_nodes_error_message(table, message, advice):
     assert advice in remedies.advice_for(table, message)
 
 
@@ -124,7 +124,7 @@ def test_a_refused_connection_is_explained_by_the_sockets_of_the_pod(sockets, ca
     assert (found and found.cause) == cause
 
 
-async def test_a_policy_that_blocks_the_ingress_is_named_and_the_advised_rule_ends_that(cluster):
+async def test_a_policy_that_blocks_the_ingress_is_named_and_the_advised_rule_unblocks_it(cluster):
     await cluster.set_up(pod(), service(), ingress(), policy(ingress=[{'from': [NGINX]}]), *role('services', 'pods'))
     nothing = 'matches nothing: no namespace has the labels kubernetes.io/metadata.name=ingress-nginx'
     await cluster.says('svc/web', 'NetworkPolicy in blocks all connections to port 80', nothing)
@@ -136,7 +136,7 @@ async def test_a_policy_that_blocks_the_ingress_is_named_and_the_advised_rule_en
     assert 'block' not in await cluster.says('svc/web', '1 ready pod', 'Allowed: pods with app.kubernetes.io/name')
 
 
-async def test_a_policy_that_blocks_dns_is_named_and_the_advised_rule_ends_that(cluster):
+async def test_a_policy_that_blocks_dns_is_named_and_the_advised_rule_unblocks_it(cluster):
     await cluster.set_up(workload(1), policy(policyTypes=['Egress']))
     (name,) = [found['metadata']['name'] for found in await cluster.list('pods')]
     await cluster.says(f'pod/{name}', 'blocks DNS', 'running and ready', 'blocks all connections from')
@@ -221,7 +221,7 @@ async def test_a_route_shows_a_missing_gateway_a_missing_backend_and_a_refusal_o
     assert 'Listener tls' not in await cluster.says('httproute/r')
 
 
-async def test_a_stateful_set_that_waits_for_a_broken_pod_of_an_old_template_says_to_delete_it(cluster):
+async def test_why_advises_deleting_the_broken_old_pod_that_a_stateful_set_waits_for(cluster):
     cluster.image('shop:bad', pull_error='manifest unknown')
     await cluster.set_up(workload(1, 'StatefulSet', image='shop:bad'))
     assert 'earlier template' not in await cluster.says('sts/web', 'could not be pulled')
