@@ -38,7 +38,11 @@ def as_usage() -> Iterator[None]:
 
 def is_plumbing(frame: FrameType) -> bool:
     """Whether a frame is one of those between a test's line and the fixture's answer."""
-    return f'{frame.f_globals.get("__name__")}.'.startswith(_PLUMBING)
+    return _module(frame).startswith(_PLUMBING)
+
+
+def _module(frame: FrameType) -> str:
+    return f'{frame.f_globals.get("__name__")}.'
 
 
 def own_frames(error: BaseException, traceback: TracebackType | None) -> TracebackType | None:
@@ -47,11 +51,12 @@ def own_frames(error: BaseException, traceback: TracebackType | None) -> Traceba
     while traceback is not None:
         entries.append(traceback)
         traceback = traceback.tb_next
-    if not any(entry.tb_frame.f_globals.get('__name__', '').startswith('kctl.testing.') for entry in entries):
+    if not any(_module(entry.tb_frame).startswith('kctl.testing.') for entry in entries):
         return None
     is_assertion = isinstance(error, AssertionError) and error.args  # our own `assert`s have no message
     is_answer = is_assertion or isinstance(error, UsageError | CommandFailed | ApiError)
-    if not is_answer and is_plumbing(entries[-1].tb_frame):
+    origin = next(entry.tb_frame for entry in reversed(entries) if not _module(entry.tb_frame).startswith('asyncio.'))
+    if not is_answer and is_plumbing(origin):
         return None
     for entry in reversed([entry for entry in entries if not is_plumbing(entry.tb_frame)] or entries[-1:]):
         traceback = TracebackType(traceback, entry.tb_frame, entry.tb_lasti, entry.tb_lineno)

@@ -18,12 +18,13 @@ from kapi.faults.rule import Match
 from kapi.server.routes import subresources_of
 from kapi.server.service import ApiServer
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.meta.selectors import parse_label_selector
 from kctl.testing import vocabulary
 from kctl.testing.errors import as_usage
 from kctl.testing.journal import Journal
 from kctl.testing.mistakes import Ledger, Problem
-from kctl.testing.seen import Steps
+from kctl.testing.seen import Steps, fields_of
 from kctl.testing.site import ADMIN
 from kctl.testing.vocabulary import CONDITION_TYPE, PHASE, Schema
 from knode.runtime.scripts import Program, program_of
@@ -105,6 +106,13 @@ class Names:
             return f'no {resource.kind} has had the field {path}{_hint(steps[-1], known)}'
 
         self._of_kind(resource, path, problem)
+
+    def patch(self, resource: Resource, patch: Obj, result: Obj) -> None:
+        """Check the fields of a patch that the server has dropped. Those with `$` are directives."""
+        kept = set(fields_of(result))
+        for steps in sorted(set(fields_of(patch)) - kept):
+            if steps[:-1] in kept and not steps[-1].startswith('$'):
+                self._field(resource, ''.join(f'.{step}' for step in steps), steps)
 
     def key(self, resource: Resource, key: str) -> None:
         """Check a key for which a condition's function raised KeyError every time."""

@@ -148,7 +148,10 @@ class Objects:
         type: PatchKind = 'merge',
     ) -> Obj:  # fmt: skip
         resource, name, scope = await self._one(target, namespace)
-        return await self._tester.patch(resource, name, patch, scope, kind=type, subresource=subresource)
+        result = await self._tester.patch(resource, name, patch, scope, kind=type, subresource=subresource)
+        if isinstance(patch, dict) and result.get('kind') == resource.kind:
+            self._names.patch(resource, patch, result)
+        return result
 
     @awaited
     async def delete(self, target: str, *, namespace: str | None = None, grace_period: int | None = None) -> None:

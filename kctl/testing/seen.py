@@ -47,7 +47,7 @@ class Seen:
         elif resource == CRDS.qualified:
             self.custom.add(name)
         elif resource in self.custom:
-            self.fields[resource].update(_fields({key: value for key, value in obj.items() if key != 'metadata'}))
+            self.fields[resource].update(fields_of({key: value for key, value in obj.items() if key != 'metadata'}))
 
     def update(self, other: Seen) -> Seen:
         """Add all that the other has seen, and return self."""
@@ -71,12 +71,13 @@ def _texts(items: object, key: str) -> Iterator[str]:
     return (value for value in values if isinstance(value, str))
 
 
-def _fields(root: Obj) -> Iterator[Steps]:
+def fields_of(root: Obj) -> Iterator[Steps]:
+    """The paths of all fields that are not null."""
     todo: list[tuple[Steps, object]] = [((), root)]
     while todo:
         steps, value = todo.pop()
         yield steps
         if isinstance(value, dict):
-            todo += (((*steps, key), inner) for key, inner in value.items())
+            todo += (((*steps, key), inner) for key, inner in value.items() if inner is not None)
         elif isinstance(value, list):
             todo += ((steps, item) for item in value)

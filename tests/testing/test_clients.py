@@ -137,6 +137,12 @@ async def test_an_untested_release_is_refused_with_a_remedy(shared_cluster, monk
     library_of(name).check()
 
 
+def test_a_users_own_module_with_the_name_of_a_library_is_left_alone():
+    own = replace(library_of('kr8s'), name='tests')
+    own.check()
+    assert not own.is_adapted
+
+
 def test_a_release_without_a_needed_name_is_refused():
     with pytest.raises(UsageError, match=r'It needs kr8s:Api\._gone'):
         replace(library_of('kr8s'), uses=('kr8s:Api._gone',)).check()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import tempfile
 import threading
@@ -100,6 +101,7 @@ def test_synchronous_code_needs_no_await():
             other.nodes['node-1'].crash()
             other.eventually('node/node-1', 'Ready=Unknown', within='2m')
         api.rest_client.pool_manager.clear()
+    gc.collect()  # older releases of the client leave a connection in a reference cycle
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,7 @@ UNMATCHED = {
         'pods', '{.status.conditions[?(@.type=="Redy")].status}=False', **BRIEF
     ),
     "field .spec.replcas; did you mean 'replicas'?": lambda c: c.never('deploy/web', '{.spec.replcas}=0', **BRIEF),
+    "field .spec.pausd; did you mean 'paused'?": lambda c: c.patch('deploy/web', {'spec': {'pausd': True}}),
     "KeyError('replcas') every time": lambda c: c.never('deploy/web', lambda d: d['spec']['replcas'] == 0, **BRIEF),
     "'Servng'; did you mean 'Serving'?": lambda c: c.never('site/blog', 'Servng', **BRIEF),
     "no Site has had the field .status.ulr; did you mean 'url'?": lambda c: c.never('sites', '{.status.ulr}', **BRIEF),
@@ -114,6 +115,11 @@ async def test_names_that_could_have_matched_are_accepted(web):
             ('node/node-1', 'Ready=False'),
         ):
             await cluster.never(target, condition, **BRIEF)
+        await cluster.patch(
+            'deploy/web',
+            {'spec': {'paused': False, 'strategy': {'$retainKeys': ['type'], 'type': 'Recreate'}}},
+            type='strategic',
+        )
         await cluster.eventually('cm/gone', 'deleted')
         await cluster.eventually('cm', 'deleted', selector='a=b')
         budget(cluster, resource=['sites', 'pods/eviction', '*.apps'], name='w*', user='*:default', namespace='later')

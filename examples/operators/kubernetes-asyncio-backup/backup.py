@@ -102,7 +102,10 @@ def status_of(job: client.V1Job) -> dict[str, str]:
 
 
 async def main() -> None:
-    await config.load_config()
+    try:
+        config.load_incluster_config()
+    except config.ConfigException:
+        await config.load_kube_config()
     async with client.ApiClient() as api:
         await Controller(api).run()
 

@@ -45,7 +45,7 @@ async def watch(client: AsyncClient, kind: type, notify: Callable[[], None], **s
             async with aclosing(client.watch(kind, namespace=ALL_NS, **selection)) as events:
                 async for _ in events:
                     notify()
-        except HTTPError as error:
+        except (HTTPError, KeyError) as error:  # before 0.18, lightkube raises KeyError when a watch expires
             log.warning('the watch of %s ended: %s', kind.__name__, error)
         await asyncio.sleep(RETRY_S)
 

@@ -31,12 +31,17 @@ class Library:
 
     def check(self) -> None:
         """Raise UsageError if the process has imported a release that the adaptation does not fit."""
-        if self.name in sys.modules and (problem := self._problem()):
+        if self._is_imported and (problem := self._problem()):
             raise UsageError(problem)
 
     @property
     def is_adapted(self) -> bool:
-        return self.name in sys.modules and not self._problem()
+        return self._is_imported and not self._problem()
+
+    @property
+    def _is_imported(self) -> bool:
+        """A module of the user can have the same name. It belongs to no installed distribution."""
+        return self.name in sys.modules and bool(_version(self.name))
 
     def _problem(self) -> str:
         version, oldest, newest = _version(self.name), _digits(self.oldest), _digits(self.newest)
@@ -57,8 +62,8 @@ class Library:
 def _version(name: str) -> str:
     try:
         return metadata.version(name)
-    except metadata.PackageNotFoundError:  # a vendored copy
-        return str(getattr(sys.modules[name], '__version__', 'an unknown version'))
+    except metadata.PackageNotFoundError:
+        return ''
 
 
 def _digits(version: str) -> tuple[int, ...]:
