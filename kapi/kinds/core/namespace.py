@@ -26,6 +26,7 @@ class NamespaceStrategy(PlainStrategy):
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
+            self.default(new)  # a generated name is known only now
             finalizers = ensure_spec(new).setdefault('finalizers', [])
             if FINALIZER not in finalizers:
                 finalizers.append(FINALIZER)

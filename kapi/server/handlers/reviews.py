@@ -105,6 +105,7 @@ async def token(ctx: Context, review: Obj) -> Reply:
     if spec['token'].startswith(' ') and ctx.server.config.anonymous_auth:  # upstream finds no token in its header
         found = Identified(ANONYMOUS, tuple(spec.get('audiences') or bearer.audiences))
     review['status'] = {'user': {}, **review.get('status', {}), 'error': error}
+    review['status'].pop('authenticated', None)
     if found is not None:
         review['status'] = {'authenticated': True, 'user': found.user.info(), 'audiences': list(found.audiences)}
     return Reply(orjson.dumps(review), 201)
@@ -127,6 +128,7 @@ async def review(ctx: Context, kind: Kind) -> Reply:
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     body = await read_object(ctx, kind, options)
     metadata.wipe(metadata.place(kind, body, ctx.info.namespace), dry_run=True)
+    metadata.drop_repeated_owners(body, ctx.warnings)
     if errors := list(kind.strategy.validate(body, None)):
         raise InvalidObject('', kind.resource.group, '', errors)
     ctx.server.registry.ownership.record(kind, body, None, ctx.write(options))

@@ -155,3 +155,16 @@ async def test_a_dry_run_through_another_version_returns_the_self_link_that_was_
     path = (await stored(api, 'horizontalpodautoscalers')).replace('/v2/', '/v1/')
     answer = await api.patch(f'{path}?dryRun=All', {'metadata': {'selfLink': 'a'}})
     assert answer.json['metadata']['selfLink'] == 'a'
+
+
+async def test_a_namespace_with_a_generated_name_has_it_as_a_label(api):
+    metadata = (await api.post('/api/v1/namespaces', {'metadata': {'generateName': 'a-'}})).json['metadata']
+    assert metadata['labels'] == {'kubernetes.io/metadata.name': metadata['name']}
+
+
+async def test_a_review_of_a_bad_token_repeats_neither_a_verdict_nor_an_owner(api):
+    owner = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'a', 'uid': 'a'}
+    review = {'metadata': {'ownerReferences': [owner] * 2}, 'spec': {'token': 'a'}, 'status': {'authenticated': True}}
+    answer = (await api.post('/apis/authentication.k8s.io/v1/tokenreviews', review)).json
+    assert 'authenticated' not in answer['status']
+    assert answer['metadata']['ownerReferences'] == [owner]
