@@ -47,11 +47,9 @@ class Definitions:
         """For each key, the version of the definition that needs no more work."""
         self._emptying: set[str] = set()
         self._installing: set[str] = set()
+        """The uids of definitions whose pause before `Established` has begun."""
         self._due: set[str] = set()
-        """The uids of definitions whose pause before `Established` has ended.
-
-        The set before it holds those whose pause has begun.
-        """
+        """The uids of definitions whose pause has ended."""
 
     async def run(self) -> NoReturn:
         """React to every change of a definition.

@@ -74,7 +74,7 @@ async def test_a_watch_that_outlasts_its_timeout_is_given_up(client, monkeypatch
         await anext(client.watch(CONFIGMAPS, timeout_s=0.01))
 
 
-async def test_watches_leave_connections_for_requests(client, monkeypatch):
+async def test_watches_do_not_use_up_the_connections_for_requests(client, monkeypatch):
     monkeypatch.setattr('kclient.transport.CONNECTIONS_MAX', 2)
     before = (await client.list(CONFIGMAPS)).resource_version
     await client.create(CONFIGMAPS, config('a'))
@@ -242,7 +242,7 @@ async def test_the_observer_sees_every_request_including_retries_and_failures(ap
     assert heard[-1].code == '<error>'
 
 
-async def test_requests_that_miss_their_deadline_together_leave_the_silent_server(api, env):
+async def test_requests_that_miss_their_deadline_together_switch_from_the_silent_server_once(api, env):
     with socket.create_server(('127.0.0.1', 0)) as silent:
         config = ClientConfig((f'http://127.0.0.1:{silent.getsockname()[1]}', api.url))
         async with Client(config, env, user_agent='test') as client:

@@ -184,7 +184,7 @@ def test_ten_quiet_minutes_end_the_combining_of_similar_events():
     assert correlator.take(fact('fresh'), 3 * SIMILAR_WINDOW_S, 'x')[1]['message'] == 'fresh'
 
 
-def test_a_full_cache_and_a_deletion_end_only_the_counts_that_they_concern(monkeypatch):
+def test_an_event_count_restarts_only_when_its_entry_is_evicted_or_its_object_is_deleted(monkeypatch):
     monkeypatch.setattr('kclient.events.CACHE_MAX', 2)
     correlator = Correlator('me', '')
 

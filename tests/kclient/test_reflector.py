@@ -22,7 +22,7 @@ def test_the_reflector_lists_page_by_page_then_watches_from_the_lists_revision()
     assert machine.next_call() == Watch('7')
 
 
-def test_a_lost_watch_resumes_after_the_last_event():
+def test_a_lost_watch_resumes_after_its_last_event():
     machine = Reflector()
     machine.feed(ObjectList([], '7'))
     assert machine.feed(WatchEvent('ADDED', obj('a', 9))) == [Put(obj('a', 9))]

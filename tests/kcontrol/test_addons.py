@@ -75,7 +75,7 @@ def test_an_upgrade_changes_only_objects_that_the_user_left_alone(play):
     play(scenario)
 
 
-def test_a_generated_definition_with_an_empty_status_is_applied_over_ours_without_conflict(play):
+def test_a_generated_definition_with_an_empty_status_is_applied_over_the_built_in_one_without_conflict(play):
     async def scenario(plane, start):
         await start(DEFINITION)
         theirs = addons.objects('toys')[0] | {'status': {'acceptedNames': {'kind': '', 'plural': ''}}}

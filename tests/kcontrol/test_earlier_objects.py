@@ -89,7 +89,7 @@ async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(release,
 
 
 @pytest.mark.kubeling
-async def test_an_earlier_api_server_still_finds_the_template_that_it_stored():
+async def test_an_api_server_of_an_earlier_release_still_finds_the_template_that_it_stored():
     async with Cluster(nodes=1) as cluster:
         await upgrade(cluster, '0.2.0')
         await cluster.patch('deployment/web', {'spec': {'replicas': 2}})

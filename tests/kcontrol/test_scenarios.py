@@ -98,7 +98,7 @@ def test_an_autoscaler_goes_on_after_a_refused_rescale():
     assert look['Deployment web'][0]['spec']['replicas'] == 2
 
 
-def test_the_scheduler_writes_a_refused_verdict_again():
+def test_the_scheduler_retries_a_refused_write_of_its_verdict():
     refusal = {'verb': 'patch', 'resource': 'pods/status', 'status': 500, 'count': 1}
     (outcome,) = play(['pod_asks_for_more_than_a_node_has'], [refusal]).values()
     assert outcome.failures == []

@@ -147,7 +147,7 @@ def test_leases_end_with_their_keys_in_one_revision():
     assert machine.do(Action.REVOKE, 7)[0] == LeaseNotFound.code
 
 
-def test_entries_without_a_command_only_move_the_index():
+def test_log_entries_without_a_command_only_advance_the_applied_index():
     machine = Machine()
     assert machine.raw(b'') is None
     assert machine.raw(b'anything', EntryKind.CONF_CHANGE) is None
@@ -268,7 +268,9 @@ async def test_an_incomplete_or_invalid_snapshot_is_refused(data: bytes, step: i
         await Machine().fsm.restore(SnapshotMeta(4, 1, ConfState((1,))), stream())
 
 
-def test_a_swap_has_the_result_and_effect_of_the_general_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_compare_and_swap_shortcut_has_the_result_and_effect_of_the_general_transaction(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def outcomes() -> list[Any]:
         found = []
         odd = [None, False, 0, 1, 2, 2.0, 3, 7, -1, b'', b'b', b'k' * 999, 'a', []]

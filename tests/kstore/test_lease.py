@@ -47,7 +47,7 @@ def test_a_new_leader_goes_on_from_the_last_checkpoint():
     assert successor.remaining(1, 1000.0) == 70.0
 
 
-def test_a_renewal_of_a_checkpointed_lease_must_withdraw_the_checkpoint():
+def test_a_renewal_of_a_checkpointed_lease_withdraws_the_checkpoint_first():
     book, clock = clock_with(100, 100)
     lease = book.get(2)
     assert lease is not None

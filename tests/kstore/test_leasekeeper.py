@@ -107,7 +107,7 @@ def test_a_renewal_withdraws_a_checkpoint_that_is_still_being_proposed():
     stage.run(main)
 
 
-def test_a_checkpoint_behind_a_withdrawal_is_withdrawn_too():
+def test_a_checkpoint_proposed_after_a_withdrawal_is_withdrawn_too():
     stage = Stage()
 
     async def main() -> None:

@@ -124,7 +124,7 @@ def test_any_history_reads_like_the_model_at_every_retained_revision(history: li
 
 @settings(max_examples=60, deadline=None)
 @given(steps)
-def test_a_previous_version_is_the_one_before_or_absent_when_compacted(history: list[tuple[str, Any, Any]]):
+def test_a_previous_version_is_the_preceding_one_or_absent_when_compacted(history: list[tuple[str, Any, Any]]):
     store, model = Store(Engine(MemoryBackend())), Model()
     for what, one, two in history:
         if what == 'put':
@@ -201,7 +201,7 @@ def test_a_range_reports_its_count_and_whether_the_limit_cut_it(store: Store):
     assert [kv.value for kv in kvs(store, b'k3', flags=RangeFlag.KEYS_ONLY)] == [b'']
 
 
-def test_pages_of_one_revision_say_how_many_keys_are_left_and_look_only_at_their_own(store: Store, monkeypatch: Any):
+def test_pages_of_one_revision_report_the_remaining_keys_and_read_only_their_own(store: Store, monkeypatch: Any):
     for n in range(50):
         put(store, b'k%02d' % n, b'x')
     at, first, looked = store.revision, b'k', 0
@@ -244,7 +244,7 @@ def test_a_page_within_a_transaction_counts_what_the_transaction_wrote(store: St
     ) == (2, 1)
 
 
-def test_an_answer_has_fewer_keys_than_a_frame_may_have_items(store: Store, monkeypatch: Any):
+def test_a_range_answer_has_fewer_keys_than_the_item_limit_of_a_frame(store: Store, monkeypatch: Any):
     assert store_module.RANGE_KEYS_MAX < ITEMS_MAX
     monkeypatch.setattr(store_module, 'RANGE_KEYS_MAX', 3)
     for n in range(5):

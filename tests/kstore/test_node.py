@@ -351,7 +351,7 @@ def test_entries_of_a_failed_sync_are_never_acknowledged_later() -> None:
     play(body, prompt=True)
 
 
-def test_a_quick_disk_is_written_without_another_turn_of_the_loop() -> None:
+def test_a_quick_disk_is_written_without_another_loop_iteration() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
 

@@ -68,7 +68,7 @@ async def test_log_entries_are_sent_to_a_peer_at_once(peers: Peers, pipe: Pipe):
 
 
 @pytest.mark.parametrize('verb', ['forward', 'answer'])
-async def test_large_forwards_fit_their_frames_and_stop_at_a_full_link(peers: Peers, pipe: Pipe, verb: str):
+async def test_large_forwarded_requests_fit_their_frames_and_stop_at_a_full_link(peers: Peers, pipe: Pipe, verb: str):
     peers._links[2].data_received(Hello(Role.PEER, 1, 2).encode())
     send = getattr(peers, verb)
     for number in range(34):

@@ -110,7 +110,7 @@ async def test_a_full_disk_stops_puts_and_nothing_else_and_ends_by_itself(
     assert status['durable_index'] <= status['applied_index']
 
 
-async def test_all_members_hash_alike_and_one_that_differs_stops_serving(
+async def test_all_members_have_the_same_hash_and_one_that_differs_stops_serving(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
     made: list[Any] = []

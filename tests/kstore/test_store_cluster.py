@@ -429,7 +429,9 @@ async def test_contenders_for_one_key_take_turns_and_every_successful_swap_count
     assert wins >= 8
 
 
-async def test_previous_values_count_against_the_bytes_of_a_watch(stores: Stores, monkeypatch: pytest.MonkeyPatch):
+async def test_previous_values_count_against_the_buffer_limit_of_a_watch(
+    stores: Stores, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr('kstore.client.watchstream.STREAM_BYTES_MAX', 100)
     client = await (await stores(1)).client()
     await client.put(b'/a', bytes(101))

@@ -24,7 +24,7 @@ def trusting(authority: Authority, pair: tuple[Path, Path] | None) -> ClientTls:
     return lambda: context
 
 
-async def test_three_members_and_their_clients_speak_only_tls(stores: Stores, tmp_path: Path):
+async def test_three_members_and_their_clients_communicate_only_over_tls(stores: Stores, tmp_path: Path):
     ours, theirs = Authority(tmp_path, 'ours'), Authority(tmp_path, 'theirs')
     cert, key = ours.issue('member', 'member')
     store = await stores(3, tls_cert=cert, tls_key=key, tls_ca=ours.file)

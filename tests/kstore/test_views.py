@@ -38,7 +38,7 @@ async def rewrite(engine: Engine, times: int) -> None:
         await engine.flush(index)
 
 
-async def test_a_view_is_revoked_only_when_writes_fill_the_map_and_the_next_one_has_more_room(engine: Engine):
+async def test_a_read_view_is_revoked_only_when_writes_fill_the_map_and_the_next_view_has_more_room(engine: Engine):
     await rewrite(engine, 1)
     view = engine.view()
     records = view.scan(Table.KEYS)

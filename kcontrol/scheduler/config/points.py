@@ -51,7 +51,10 @@ class PluginSet(Section):
 
 
 def enabled_at(point: str, sets: Mapping[str, PluginSet]) -> dict[str, int]:
-    """Weights by name, in order. Plugins that the point lists again come first, and those that it adds come last."""
+    """The plugins of an extension point with their weights, in order.
+
+    Plugins that the point lists again come first, and those that it adds come last.
+    """
     multi, own = sets.get('multiPoint', PluginSet()), sets.get(point, PluginSet())
     everywhere = {name: weight for name, weight in DEFAULTS.items() if multi.keeps(name)} | multi.weights()
     inherited = {name: weight for name, weight in everywhere.items() if name in POINTS[point] and own.keeps(name)}

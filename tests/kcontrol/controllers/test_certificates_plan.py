@@ -41,7 +41,7 @@ def test_a_serving_certificate_must_be_requested_by_the_node_itself():
     assert asked_permission(foreign, parsed(foreign)) is None
 
 
-def test_a_client_certificate_of_another_node_needs_the_permission_of_a_bootstrapper():
+def test_a_client_certificate_for_another_node_needs_the_permission_of_a_bootstrapper():
     csr = request(new_key(), 'system:node:n2', ('system:nodes',), signer=NODE_CLIENT_SIGNER)
     for user, kind in (('system:bootstrap:abcdef', 'nodeclient'), ('system:node:n2', 'selfnodeclient')):
         asked = {**csr, 'spec': {**csr['spec'], 'username': user}}

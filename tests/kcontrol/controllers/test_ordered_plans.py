@@ -182,7 +182,7 @@ def test_a_failed_daemon_pod_is_replaced_and_one_without_a_node_is_deleted():
 
 
 class Row:
-    """A StatefulSet's pods by ordinal; deletions take a step to finish."""
+    """The pods of a StatefulSet by ordinal. A deletion takes one step to finish."""
 
     def __init__(self, made: dict) -> None:
         self.owner, self.pods, self.serial = made, {}, 0

@@ -67,7 +67,7 @@ def names(objects) -> list[str]:
     return [o['metadata']['name'] for o in objects]
 
 
-def test_victims_are_chosen_in_upstreams_order(pod, now, golden):
+def test_scale_down_victims_are_chosen_in_upstreams_order(pod, now, golden):
     pods = [
         pod('healthy-old', ready_for=5000, age=9000), pod('healthy-young', ready_for=10, age=20),
         pod('unscheduled', node='', phase='Pending', ready_for=None), pod('pending', phase='Pending', ready_for=None),
@@ -80,7 +80,7 @@ def test_victims_are_chosen_in_upstreams_order(pod, now, golden):
 
 
 @given(st.permutations(range(6)))
-def test_the_order_of_victims_does_not_depend_on_the_order_of_pods(order):
+def test_the_order_of_scale_down_victims_does_not_depend_on_the_order_of_the_input(order):
     from datetime import UTC, datetime
 
     def made(i: int) -> dict:
@@ -276,7 +276,7 @@ def test_endpoints_and_slices_of_a_service_match_the_golden_files(pod, golden):
         (False, True, True, (True, False, True)),
     ],
 )
-def test_a_slice_says_of_each_pod_whether_it_serves(pod, ready, ending, published, conditions):
+def test_an_endpoint_slice_says_whether_each_pod_is_serving(pod, ready, ending, published, conditions):
     """Source: endpointslice/utils.go, podToEndpoint."""
     service = {**SERVICE, 'spec': {**SERVICE['spec'], 'publishNotReadyAddresses': published}}
     one = pod('a', ip='127.64.0.2', deleting=ending, **({} if ready else {'ready_for': None}))
@@ -433,7 +433,7 @@ def test_a_foreground_deletion_waits_for_blocking_dependents_only():
     assert decide(waiting) == [g.DropFinalizer(g.FOREGROUND)]
 
 
-def test_a_cycle_of_owners_is_broken():
+def test_the_garbage_collector_breaks_a_cycle_of_owners():
     dependent = owner_node('y', 'x', deleting=True, finalizers=[g.FOREGROUND])
     first, second = decide(owner_node('x', 'y'), dependent, y='waiting')
     assert all(not r['blockOwnerDeletion'] for r in first.owners)

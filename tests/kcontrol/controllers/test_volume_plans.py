@@ -134,7 +134,7 @@ def test_a_claim_without_a_class_is_given_the_newest_default_and_one_that_wants_
     assert binding.default_class(claim('c'), classes) == ''
 
 
-def test_a_lost_claim_has_no_capacity():
+def test_a_lost_claim_has_no_capacity_in_its_status():
     held = claim('c') | {'status': {'phase': 'Bound', 'capacity': {'storage': '1Gi'}, 'accessModes': ['ReadWriteOnce']}}
     assert binding.claim_status(held, None, 'Lost') == {'phase': 'Lost'}
 

@@ -75,7 +75,7 @@ def test_an_assumed_pod_takes_its_room_at_once(bench, node, pod):
     assert isinstance(bench.core.next(), Failure)
 
 
-def test_a_failed_binding_gives_the_room_back_and_the_pod_another_try(bench, node, pod):
+def test_a_failed_binding_frees_the_reserved_room_and_the_pod_is_retried(bench, node, pod):
     bench.nodes(node('n', cpu='1'))
     bench.pods(pod('a', cpu='1'))
     decision = bench.core.next()
@@ -85,7 +85,7 @@ def test_a_failed_binding_gives_the_room_back_and_the_pod_another_try(bench, nod
     assert bench.run() == {'a': 'n'}
 
 
-def test_an_assumption_that_the_informer_never_confirms_expires(bench, node, pod):
+def test_an_assumed_pod_that_the_informer_never_confirms_expires(bench, node, pod):
     bench.nodes(node('n', cpu='1'))
     bench.pods(pod('a', cpu='1'))
     bench.core.bound(bench.core.next().pod)

@@ -129,11 +129,11 @@ def test_requests_must_fit_into_what_is_left(node, pod, verdict, request_, reaso
     assert verdict(wanted, n, [pod('other', cpu='1', memory='1Gi')]) == reasons
 
 
-def test_a_full_node_refuses_even_a_pod_that_asks_for_nothing(node, pod, verdict):
+def test_a_node_at_its_pod_limit_refuses_even_a_pod_that_requests_nothing(node, pod, verdict):
     assert verdict(pod('p'), node('n', pods=1), [pod('other')]) == ('Too many pods',)
 
 
-def test_a_pod_that_asks_for_nothing_fits_an_exhausted_node(node, pod, verdict):
+def test_a_pod_that_requests_nothing_fits_a_node_without_free_resources(node, pod, verdict):
     assert verdict(pod('p'), node('n', cpu='1'), [pod('other', cpu='3')]) == ()
 
 

@@ -110,7 +110,7 @@ def test_a_pod_does_not_preempt_again_while_its_victims_terminate(bench, node, p
     assert failure.nominated == 'n'
 
 
-def test_a_pod_that_stands_in_the_way_by_anti_affinity_can_be_preempted(bench, node, pod):
+def test_a_pod_that_blocks_another_by_anti_affinity_can_be_preempted(bench, node, pod):
     rule = {'topologyKey': HOST, 'labelSelector': {'matchLabels': {'app': 'x'}}}
     apart = {'podAntiAffinity': {'requiredDuringSchedulingIgnoredDuringExecution': [rule]}}
     bench.nodes(node('n'))

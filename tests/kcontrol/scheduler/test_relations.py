@@ -74,7 +74,7 @@ def test_anti_affinity_of_a_placed_pod_keeps_others_away(zones, pod):
     assert "4 node(s) didn't satisfy existing pods anti-affinity rules." in failure.message
 
 
-def test_room_opens_when_the_pod_with_the_anti_affinity_goes(zones, pod):
+def test_a_pod_becomes_schedulable_when_the_pod_with_the_anti_affinity_is_deleted(zones, pod):
     rule = {'podAntiAffinity': {REQUIRED: [term(app='x')]}}
     loners = [pod('la', affinity=rule, nodeName='a1'), pod('lb', affinity=rule, nodeName='b1')]
     zones.pods(*loners)
@@ -165,7 +165,7 @@ def test_pods_of_a_workload_spread_by_default(zones, pod):
     assert sorted(zones.run().values()) == ['a1', 'a2', 'b1', 'b2']
 
 
-def test_match_label_keys_count_only_the_pods_own_revision(zones, pod):
+def test_match_label_keys_count_only_pods_of_the_same_revision(zones, pod):
     for i, n in enumerate(('a1', 'a2')):
         zones.pods(pod(f'old{i}', labels={'app': 'x', 'rev': '1'}, nodeName=n))
     rule = spread(matchLabelKeys=['rev'])

@@ -249,7 +249,7 @@ def test_a_read_write_once_pod_claim_admits_one_pod_which_can_be_preempted(world
 
 
 @pytest.mark.parametrize(('iqn', 'read_only', 'fits'), [('x', True, True), ('x', False, False), ('y', False, True)])
-def test_only_readers_share_an_inline_disk(verdict, node, pod, *, iqn, read_only, fits):
+def test_only_read_only_pods_share_an_inline_disk(verdict, node, pod, *, iqn, read_only, fits):
     present = pod('q', nodeName='a', volumes=[{'name': 'v', 'iscsi': {'iqn': 'x', 'readOnly': True}}])
     wanted = pod('p', volumes=[{'name': 'v', 'iscsi': {'iqn': iqn, 'readOnly': read_only}}])
     assert verdict(wanted, node('a'), [present]) == (() if fits else ('node(s) had no available disk',))

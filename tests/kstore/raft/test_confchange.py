@@ -59,7 +59,7 @@ def test_several_changes_enter_a_joint_membership(text: str, result: ConfState) 
     assert confchange.apply(THREE, change(text)) == result
 
 
-def test_an_explicit_transition_does_not_leave_by_itself() -> None:
+def test_an_explicit_joint_membership_is_not_left_automatically() -> None:
     joint = confchange.apply(THREE, change('v4', Transition.EXPLICIT))
     assert joint == ConfState((1, 2, 3, 4), (1, 2, 3))
     assert confchange.apply(joint, ConfChange()) == ConfState((1, 2, 3, 4))

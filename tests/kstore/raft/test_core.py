@@ -33,7 +33,7 @@ def test_a_late_snapshot_does_not_replace_a_longer_log() -> None:
     assert (c.log.offset, c.log.last) == (6, 10)
 
 
-def test_a_snapshot_that_the_log_proves_only_moves_the_commit() -> None:
+def test_a_snapshot_whose_last_entry_is_in_the_log_only_advances_the_commit_index() -> None:
     c = core()
     c.step(Message(MessageType.SNAPSHOT, 1, 2, 1, snapshot=SnapshotMeta(9, 1, CONF)))
     assert (c.log.committed, c.log.last) == (9, 10)
