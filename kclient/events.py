@@ -47,7 +47,7 @@ SETTLE_S = 0.5
 FLUSH_S = 1.0
 """How long an orderly stop may take to send what is still waiting."""
 SENDERS = 8
-"""Objects whose events are sent at once; those of one object go one after the other, in order."""
+"""The number of concurrent senders. The events of one object are sent one after the other, in order."""
 
 EventType = Literal['Normal', 'Warning']
 
