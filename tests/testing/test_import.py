@@ -40,5 +40,6 @@ The finders of `kcore` and `knode` are the one exception. They answer only for o
 
 
 @pytest.mark.e2e
+@pytest.mark.needs('minutes')
 def test_importing_the_fixture_changes_no_setting_and_no_function_of_another_module():
     assert subprocess.check_output([sys.executable, '-c', PROGRAM], text=True) == '[]\n'

@@ -89,11 +89,26 @@ UNMATCHED = {
 
 
 @pytest.mark.parametrize('message', UNMATCHED)
-def test_a_name_that_matched_nothing_fails_the_test_unless_it_is_allowed(web, message):
-    with pytest.raises(AssertionError, match=re.escape(message)) as failure:
+def test_a_name_that_matched_nothing_fails_the_test(web, message):
+    with pytest.raises(AssertionError, match=re.escape(message)):
         play(web, UNMATCHED[message])
-    [name] = re.findall(r"allow_unmatched\('(.*)'\)", str(failure.value))
-    play(web, UNMATCHED[message], allow_unmatched=[name])
+
+
+@pytest.mark.parametrize('step', [lambda c: c.settles('jobs', quiet=1), lambda c: budget(c, user='nobody')])
+def test_the_name_in_the_message_can_be_allowed(web, step):
+    with pytest.raises(AssertionError) as failure:
+        play(web, step)
+    play(web, step, allow_unmatched=re.findall(r"allow_unmatched\('(.*)'\)", str(failure.value)))
+    play(web, lambda cluster: cluster.allow_unmatched('*') or step(cluster))
+
+
+def wrapped():
+    return Cluster()
+
+
+async def test_a_cluster_on_the_loop_of_another_plugin_does_not_run_in_real_time_by_accident():
+    with pytest.raises(UsageError, match='would run in real time'):
+        await wrapped().__aenter__()
 
 
 async def test_names_that_could_have_matched_are_accepted(web):

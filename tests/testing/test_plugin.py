@@ -194,6 +194,7 @@ def test_beside_other_async_plugins_a_failure_prints_the_command_that_replays_it
     assert re.search(r'ValueError: drawn-\w+', first)[0] in again
 
 
+@pytest.mark.needs('minutes')
 def test_a_mistake_fails_its_test_and_shows_only_the_users_lines(run_pytest):
     said = run_pytest(MISTAKES, '-p pytest_asyncio.plugin --tb=short --kubeling-start=2033-05-18T03:33:20Z', 1)
     assert re.search('= 6 failed, 2 passed, .*1 error in', said)

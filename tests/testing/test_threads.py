@@ -36,7 +36,7 @@ def test_threads_read_the_real_time_without_changing_it():
 
 
 def test_no_callback_from_a_thread_is_lost_while_its_host_resumes():
-    seen, calls = [], 5_000
+    seen, calls = [], 20_000
 
     async def main():
         loop, context = asyncio.get_running_loop(), contextvars.copy_context()
