@@ -59,7 +59,7 @@ class Cluster(Access):
         patch_time: bool = False, allow_unmatched: Sequence[str] = (),
     ) -> None:  # fmt: skip
         """
-        time:       virtual by default, but real with process pods or on another event loop than Kubeling's.
+        time:       virtual by default, but real with process pods or under `asyncio.run`.
         start:      the wall time at the start; 2026-01-01 in virtual time, or the present with `patch_time`.
         skip_idle:  pause heartbeats and other routine work while nothing changes in virtual time.
         settings:   flags of `api`, `manager`, `node` or one node, such as `{'node-1': {'cpu': '2'}}`.
