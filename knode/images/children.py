@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import signal
 import sys
 from collections.abc import Sequence
@@ -29,8 +30,9 @@ class Finished:
 
     @property
     def failure(self) -> str:
-        last_line = (self.stderr or self.stdout).rpartition('\n')[2]
-        return f'exit code {self.code}: {last_line}'
+        """The exit code and the last message. Indented lines continue a message, as in pip's errors."""
+        last = re.split(r'\n(?=\S)', self.stderr or self.stdout)[-1]
+        return f'exit code {self.code}: {" ".join(last.split())}'
 
 
 async def run(env: Env, argv: Sequence[str], *, stdin: bytes = b'', pass_fds: Sequence[int] = ()) -> Finished:

@@ -99,6 +99,12 @@ async def test_a_build_does_not_see_the_settings_of_the_agent(store, tmp_path, b
     assert (tmp_path / 'log').read_text() == ',1\n'
 
 
+async def test_a_failed_build_reports_its_last_message_with_the_lines_that_continue_it(store, build_by):
+    reference = build_by(r'printf "warning\nERROR: bad\n    a b\n      ^ (line 1)\n" >&2; exit 1')
+    with pytest.raises(ImageError, match=r'exit code 1: ERROR: bad a b \^ \(line 1\)$'):
+        await store.pull(reference).task
+
+
 async def test_nodes_share_one_build_and_the_last_of_them_removes_it(env, tmp_path, build_by):
     reference = build_by(f'echo built >> {tmp_path}/log')
     a, b = (ImageStore(env, tmp_path / name, shared=tmp_path / 'shared') for name in 'ab')
