@@ -29,6 +29,11 @@ KNOWN = (
         there='^422 spec.validation.openAPIV3Schema: Invalid value: apiextensions.JSONSchemaProps',
         sent=r'"(enum|allOf|anyOf|oneOf|definitions|patternProperties|x-kubernetes-list-map-keys)":(\[\]|\{\})',
     ),
+    Known(
+        'An empty list that Go writes',
+        there=r'Update .*: (rules|ports|endpoints)$',
+        sent=r'(rules|ports|endpoints)":\[\]',
+    ),
     Known('The `fieldRef` of a warning', there=r'^422 [^|]*fieldRef: [^|]*invalid JSONPath[^|]*$'),
 )
 
