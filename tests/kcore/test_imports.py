@@ -59,6 +59,7 @@ def test_a_deferred_dataclass_behaves_like_a_plain_one(options):
             deferred = define(options)
         assert inspect.isfunction(vars(deferred[0])['__init__']) == (sys.version_info >= (3, 13))
         assert [outcome(use, deferred) for _ in range(2)] == [outcome(use, define(options))] * 2
+        deferred[0](a=1)  # on Python 3.12, `inspect.signature` alone does not count as a use
         assert inspect.isfunction(vars(deferred[0])['__init__'])
 
 

@@ -38,7 +38,7 @@ def test_a_machine_is_reachable_only_with_its_cable_and_again_after_a_reboot(tmp
 
 def test_a_lab_ends_when_its_owner_is_killed(tmp_path):
     program = (
-        'import pathlib, sys; from scripts.lab import Lab\n'
+        'import pathlib, sys; from scripts.lab.machines import Lab\n'
         'with Lab(pathlib.Path(sys.argv[1])) as lab: lab.machine().start("sh", "-c", "echo; sleep 1000").wait()'
     )
     with subprocess.Popen([sys.executable, '-c', program, tmp_path], cwd=ROOT, stdout=subprocess.PIPE) as owner:

@@ -17,6 +17,7 @@ from kclient.kubeconfig import ClientConfig
 from kcore.logql.fields import level
 from kctl.api.http import Http
 from tests.e2e.conftest import LocalCluster
+from tests.hush import hushed
 from tests.support.waiting import until_sync
 from tests.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
 
@@ -259,7 +260,7 @@ def test_helm_releases_are_listed_with_their_history_and_objects(
     def store(name: str, revision: int, status: str, release: bytes) -> None:
         labels = {'owner': 'helm', 'name': name, 'version': str(revision), 'status': status}
         metadata = {'name': f'sh.helm.release.v1.{name}.v{revision}', 'labels': labels}
-        data = {'release': base64.b64encode(gzip.compress(release)).decode()}
+        data = {'release': base64.b64encode(gzip.compress(release)).decode(), 'mark': hushed('helm')}
         api.call(
             'POST', f'{SHOP}/secrets', body={'metadata': metadata, 'type': 'helm.sh/release.v1', 'stringData': data}
         )

@@ -15,7 +15,7 @@ from knode.node.linux.userns import Ids
 
 ORDINARY = """
 import os
-from knode import userns
+from knode.node.linux import userns
 userns.subordinate = lambda path: []
 if os.geteuid() == 0:
     os.setgroups([])
@@ -81,7 +81,7 @@ def test_an_error_of_newuidmap_is_reported(tmp_path: Path) -> None:
     tmp_path.chmod(0o755)
     program = f"""
 import os
-from knode import userns
+from knode.node.linux import userns
 os.environ['PATH'] = {str(tmp_path)!r}
 try:
     userns.enter(userns.Ids.RANGE)
