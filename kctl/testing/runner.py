@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import threading
+import traceback
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from types import FrameType
@@ -23,6 +24,16 @@ def run(main: Coroutine[Any, Any, T]) -> T:
     """`asyncio.run` on a loop that has virtual time."""
     with asyncio.Runner(loop_factory=LiveLoop) as runner:
         return runner.run(main)
+
+
+def _is_between_callbacks(frame: FrameType | None) -> bool:
+    """Whether the frame runs the event loop's own code, and not a callback that the loop has called."""
+    for caller, _ in traceback.walk_stack(frame):
+        if caller.f_code is asyncio.Handle._run.__code__:
+            return caller is frame
+        if caller.f_code is LiveLoop._run_once.__code__:
+            return True
+    return False
 
 
 class Runner:
@@ -63,7 +74,7 @@ class Runner:
     def _alarms_kept(self) -> Iterator[None]:
         """Pass on the error that pytest-timeout raises from a signal handler.
 
-        A callback of the cluster would swallow it.
+        A callback of the cluster would swallow it, and the loop itself would lose the callbacks that it holds.
         """
         handler = signal.getsignal(signal.SIGALRM)
         if not callable(handler) or threading.current_thread() is not threading.main_thread():
@@ -75,8 +86,8 @@ class Runner:
                 handler(number, frame)
             except BaseException as e:
                 self.loop.interrupts.append(e)
-                if HOST.get() not in self.loop.shuffled:  # the user's code may be blocked
-                    raise
+                if HOST.get() not in self.loop.shuffled and not _is_between_callbacks(frame):
+                    raise  # the user's code may be blocked
 
         signal.signal(signal.SIGALRM, alarm)
         try:

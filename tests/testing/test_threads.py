@@ -5,12 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import os
+import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from kcore.sim.loop import HOST
 from kctl.testing import Cluster, core, run
+from kctl.testing.runner import Runner
 from tests.testing.objects import obj
 
 
@@ -115,3 +119,28 @@ async def test_a_thread_never_sees_the_kubeconfig_of_a_template(cluster, monkeyp
         stop.set()
         thread.join()
     assert seen <= allowed
+
+
+def test_a_timeout_that_interrupts_the_loop_itself_loses_no_callback(monkeypatch):
+    def time_out(*_):
+        raise TimeoutError
+
+    def interrupted(handles):
+        monkeypatch.undo()
+        signal.raise_signal(signal.SIGALRM)
+        return handles
+
+    async def main():
+        monkeypatch.setattr(runner.loop, '_shuffled', interrupted)
+        runner.loop.call_soon(seen.append, 1)
+        runner.loop.call_soon(seen.append, 2)
+        await asyncio.Future()
+
+    runner, seen, before = Runner(), [], signal.signal(signal.SIGALRM, time_out)
+    try:
+        with pytest.raises(TimeoutError):
+            runner.run(main())
+    finally:
+        signal.signal(signal.SIGALRM, before)
+        runner.close()
+    assert seen == [1, 2]
