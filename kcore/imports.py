@@ -30,6 +30,9 @@ def quickly() -> Iterator[None]:
             gc.disable()
             restore.callback(gc.enable)
             wrap(ssl.SSLContext, 'set_default_verify_paths', _defer_authorities)
+            if 'rich' not in sys.modules:  # structlog imports it if it is installed, which costs each process 5 MB
+                sys.modules['rich'] = None  # type: ignore[assignment]
+                restore.callback(sys.modules.pop, 'rich')
             if sys.version_info < (3, 13):
                 wrap(dataclasses, '_create_fn', _Method)
                 wrap(dataclasses, '_process_class', _skip_signature)

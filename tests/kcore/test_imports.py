@@ -83,6 +83,7 @@ UNUSED = {
     'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography kapi',
     'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'kapi kcontrol kstore knode.pods',
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
+    'kstore.__main__': 'rich',
     'kctl.testing': 'time_machine kstore h2 jsonschema_rs',
 }
 REPORT = """
