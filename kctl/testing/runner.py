@@ -64,9 +64,14 @@ class Runner:
         try:
             with self._alarms_kept():
                 return self._runner.run(tracked())
-        finally:
-            if any(not task.done() for task in started):  # an error came from the loop or from a signal handler
+        except BaseException:
+            # If the loop itself raised, the coroutine still runs, or its end has queued a call that stops the loop.
+            self.loop.stop()
+            self.loop.run_forever()  # one turn, which uses up that call
+            if any(not task.done() for task in started):
                 self._runner.run(cancel(*started))
+            raise
+        finally:
             self._thread = threading.Thread(target=self._serve, name='kubeling', daemon=True)
             self._thread.start()
 

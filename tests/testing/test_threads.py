@@ -9,6 +9,7 @@ import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
@@ -121,9 +122,21 @@ async def test_a_thread_never_sees_the_kubeconfig_of_a_template(cluster, monkeyp
     assert seen <= allowed
 
 
-def test_a_timeout_that_interrupts_the_loop_itself_loses_no_callback(monkeypatch):
+@pytest.fixture
+def runner():
+    """A runner in a process where SIGALRM raises, as under pytest-timeout."""
+
     def time_out(*_):
         raise TimeoutError
+
+    before = signal.signal(signal.SIGALRM, time_out)
+    with closing(Runner()) as runner:
+        yield runner
+        signal.signal(signal.SIGALRM, before)
+
+
+def test_a_timeout_that_interrupts_the_loop_itself_loses_no_callback(runner, monkeypatch):
+    seen = []
 
     def interrupted(handles):
         monkeypatch.undo()
@@ -136,11 +149,16 @@ def test_a_timeout_that_interrupts_the_loop_itself_loses_no_callback(monkeypatch
         runner.loop.call_soon(seen.append, 2)
         await asyncio.Future()
 
-    runner, seen, before = Runner(), [], signal.signal(signal.SIGALRM, time_out)
-    try:
-        with pytest.raises(TimeoutError):
-            runner.run(main())
-    finally:
-        signal.signal(signal.SIGALRM, before)
-        runner.close()
+    with pytest.raises(TimeoutError):
+        runner.run(main())
     assert seen == [1, 2]
+
+
+def test_the_loop_keeps_serving_after_a_timeout_in_the_tests_own_code(runner):
+    async def main():
+        signal.raise_signal(signal.SIGALRM)
+
+    with pytest.raises(TimeoutError):
+        runner.run(main())
+    assert asyncio.run_coroutine_threadsafe(asyncio.sleep(0, 'served'), runner.loop).result(30) == 'served'
+    assert runner.run(asyncio.sleep(1, 'next')) == 'next'
