@@ -36,7 +36,8 @@ from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 
 CALLS, SMOKE_CALLS = 3_000, 30
 WARM_CALLS = 20

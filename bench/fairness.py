@@ -33,7 +33,8 @@ import uvloop
 from bench.api import PODS, Server, connected, pod, request, serving
 from bench.common import Figures, Settings, cpu_s, emit, now, percentile
 from kcore.env import Env
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 
 FLOOD_CONNECTIONS = 100
 PACE_S = 0.02

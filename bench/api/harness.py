@@ -16,7 +16,8 @@ import orjson
 
 from bench.common import Figures, cpu_s, latencies, now
 from kcore.env import Env
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 
 PODS = '/api/v1/namespaces/default/pods'
 Cases = AsyncIterator[tuple[str, Figures]]

@@ -21,7 +21,8 @@ from bench.schedule.alone import check_placements
 from bench.schedule.workloads import node, pod
 from kcore.env import Env
 from kctl.local.components import MANAGER, SCHEDULER
-from kctl.local.pki import Authority, kubeconfig
+from kctl.local.credentials import kubeconfig
+from kctl.local.pki import Authority
 
 PATIENCE_S = 120.0
 EVENTS = '/api/v1/namespaces/default/events'

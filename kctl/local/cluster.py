@@ -32,6 +32,7 @@ from kctl.local.layout import (
     Layout,
     join,
 )
+from kctl.local.processes import in_a_fork
 from kctl.local.stopping import stop_leftovers
 
 NAME = re.compile(r'[a-z](?:[-a-z0-9]{0,48}[a-z0-9])?')
@@ -178,8 +179,12 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
             raise ClusterError(f'{name} of {layout.data} already runs (process {process.pid}); stop it first.')
     intact.require_majority(layout, env)
     plan = Plan(layout, env)
-    plan.prepare()
-    components = plan.components(machine)
+
+    def certified() -> list[Component]:
+        plan.prepare()
+        return plan.components(machine)
+
+    components = in_a_fork(certified)  # `cryptography` would add 4 MB to each component that is forked from here
     configfile.check(layout.data, components, env)
     stop_leftovers(layout, (c.name for c in components), env)
     claims.check(layout, env)

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import cached_property
 from pathlib import Path
+from typing import TYPE_CHECKING
 from urllib.parse import urlencode, urlsplit
 
 from kcore import imports, process
@@ -22,9 +23,12 @@ from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.network.tls import Identity
 from kctl.local import intact
+from kctl.local.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
 from kctl.local.images import node_flags
 from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, Role, join
-from kctl.local.pki import RENEW_BEFORE_DAYS, Authority, Leaf, kubeconfig
+
+if TYPE_CHECKING:
+    from kctl.local.pki import Authority
 
 SYSTEM_MASTERS = 'system:masters'
 ADMIN = Leaf('admin', 'kubernetes-admin', (SYSTEM_MASTERS,))
@@ -120,6 +124,12 @@ def _programs_flag(layout: Layout) -> dict[str, str]:
     return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
 
 
+def _open_authority(folder: Path, env: Env, **names: str) -> Authority:
+    from kctl.local.pki import Authority  # noqa: PLC0415 — a supervisor's forks would inherit `cryptography`
+
+    return Authority(folder, env, **names)
+
+
 class Plan:
     """Makes the certificates and kubeconfigs of a layout and the components' flags."""
 
@@ -146,16 +156,16 @@ class Plan:
 
     @cached_property
     def _authority(self) -> Authority:
-        return Authority(self._pki, self._env)
+        return _open_authority(self._pki, self._env)
 
     @cached_property
     def _front_proxy(self) -> Authority:
-        return Authority(self._pki, self._env, name='front-proxy-ca', common_name='front-proxy-ca')
+        return _open_authority(self._pki, self._env, name='front-proxy-ca', common_name='front-proxy-ca')
 
     @cached_property
     def _store_authority(self) -> Authority:
         """The store's own authority. The cluster's signs users and nodes, which must not reach the store."""
-        return Authority(self._pki, self._env, name='store-ca', common_name='store-ca')
+        return _open_authority(self._pki, self._env, name='store-ca', common_name='store-ca')
 
     def prepare(self) -> None:
         """Write all files that the components will read."""
@@ -398,7 +408,7 @@ class Plan:
 
     def personal_kubeconfig(self, user: str) -> bytes:
         """An administrator's kubeconfig, with a new certificate that is not tied to any server."""
-        authority = Authority(self._pki, self._env)
+        authority = _open_authority(self._pki, self._env)
         pair = authority.issue(Leaf(user, user, (SYSTEM_MASTERS,)))
         return kubeconfig(self._public_urls(), authority.certificate_pem, *pair, user, name=self._layout.context)
 

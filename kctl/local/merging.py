@@ -17,8 +17,8 @@ from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.local.components import ADMIN
+from kctl.local.credentials import ALIAS
 from kctl.local.layout import ClusterError, Layout
-from kctl.local.pki import ALIAS
 
 CA_FILE = 'ca.crt'
 _SHORT = re.compile(rf'{ALIAS}(-\d+)?')

@@ -11,10 +11,9 @@ import base64
 import contextlib
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -24,34 +23,18 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kclient.certificates import alternative_names, key_pem, new_key, subject
-from kclient.servers import extensions
-from kcore import goyaml
 from kcore.env import Env
+from kctl.local.credentials import RENEW_BEFORE_DAYS, Leaf
 from kctl.local.layout import ClusterError
 
 AUTHORITY_YEARS = 10
 LEAF_DAYS = 365
-RENEW_BEFORE_DAYS = 30
-"""A leaf is renewed this many days before it expires, and an authority when a new leaf might outlast it."""
 BACKDATE = timedelta(days=365)
 """Certificates begin this long ago: a clock that was ahead when they were made may be put right."""
-
-ALIAS = 'kubeling'
-"""Context of the first API server in every kubeconfig; the second one's is `kubeling-2`."""
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 DAMAGE = (ValueError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion, UserWarning)
 """What cryptography raises for a file with a flipped bit. Its warnings are raised where warnings are errors."""
-
-
-@dataclass(frozen=True, slots=True)
-class Leaf:
-    """One key pair to have: file name, user, groups, and the names and addresses that it serves under."""
-
-    name: str
-    user: str
-    groups: tuple[str, ...] = ()
-    serves: tuple[str, ...] = ()
 
 
 class Authority:
@@ -291,47 +274,3 @@ def _serves(have: x509.Certificate, leaf: Leaf) -> bool:
 
 def _pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
-
-
-def kubeconfig(
-    servers: Sequence[str],
-    authority_pem: bytes,
-    certificate_pem: bytes,
-    key_pem: bytes,
-    user: str,
-    *,
-    name: str = ALIAS,
-) -> bytes:
-    """A kubeconfig with everything inline; the server that answers is found among all of the cluster.
-
-    name:  of the cluster. The context for its first server has it, too, those for the others are `<name>.2`, …
-
-    The contexts `kubeling`, `kubeling-2`, … stand for the same: short names, good as long as no other file is merged.
-    """
-
-    def encode(pem: bytes) -> str:
-        return base64.b64encode(pem).decode()
-
-    numbers = range(2, len(servers) + 1)
-    names = [name, *(f'{name}.{n}' for n in numbers)]
-    aliases = [ALIAS, *(f'{ALIAS}-{n}' for n in numbers)]
-    contexts = dict(zip(names, names, strict=True)) | dict(zip(aliases, names, strict=True))
-    user = f'{user}@{name}'
-    shared = {'certificate-authority-data': encode(authority_pem), 'extensions': extensions(servers)}
-    document: dict[str, Any] = {
-        'apiVersion': 'v1',
-        'kind': 'Config',
-        'current-context': name,
-        'clusters': [{'name': n, 'cluster': {'server': s, **shared}} for n, s in zip(names, servers, strict=True)],
-        'contexts': [{'name': n, 'context': {'cluster': c, 'user': user}} for n, c in contexts.items()],
-        'users': [
-            {
-                'name': user,
-                'user': {
-                    'client-certificate-data': encode(certificate_pem),
-                    'client-key-data': encode(key_pem),
-                },
-            }
-        ],
-    }
-    return goyaml.dump(document, sort_keys=False).encode()

@@ -5,19 +5,22 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
+import pickle
 import select
 import signal
-from collections.abc import Iterable
+import traceback
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar, cast
 
 import orjson
 import psutil
 
 from kcore.env import Env
-from kctl.local.layout import Layout
+from kctl.local.layout import ClusterError, Layout
 from knode.node.linux.host import read_file, start_ticks
 
+T = TypeVar('T')
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 POLL_S = 0.01
 """The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
@@ -63,6 +66,35 @@ def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psu
                     break
                 select.select([], [], [], POLL_S)
     return left
+
+
+def in_a_fork(work: Callable[[], T]) -> T:
+    """Return or raise what `work` does. It runs in a child, so this process keeps nothing that it imports or reads."""
+    reading, writing = os.pipe2(os.O_CLOEXEC)
+    parent = os.getpid()
+    if not (child := os.fork()):
+        try:
+            die_with_parent(parent)
+            outcome: tuple[T | None, Exception | None]
+            try:
+                outcome = work(), None
+            except Exception as e:
+                e.add_note(traceback.format_exc())  # a pickle has no traceback
+                outcome = None, e
+            with os.fdopen(writing, 'wb') as pipe:
+                pickle.dump(outcome, pipe)
+        finally:
+            os._exit(0)
+    os.close(writing)
+    with os.fdopen(reading, 'rb') as pipe:
+        answer = pipe.read()
+    os.waitpid(child, 0)
+    if not answer:
+        raise ClusterError('a process of this command was killed; run the command again.')
+    result, error = pickle.loads(answer)  # noqa: S301 — from our own fork
+    if error is not None:
+        raise error
+    return cast('T', result)
 
 
 def redirect(log: Path) -> None:

@@ -22,8 +22,8 @@ from kctl.local import clusters
 from kctl.local.backups.journal import Journal
 from kctl.local.capabilities import tables
 from kctl.local.components import Component, Plan, everyone, name_of
+from kctl.local.credentials import RENEW_BEFORE_DAYS
 from kctl.local.layout import ClusterError, Layout, join
-from kctl.local.pki import RENEW_BEFORE_DAYS
 from kctl.local.processes import running
 from kctl.printers import aligned
 from kstore.client import StoreClient

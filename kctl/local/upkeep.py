@@ -6,6 +6,7 @@ import contextlib
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from datetime import datetime
 from pathlib import Path
 
 from kcore.env import Env
@@ -61,8 +62,16 @@ class LocalUpkeep(Upkeep):
         """machine: the number that `kctl cluster server` was given."""
         super().__init__(layout, env)
         self._machine = machine
-        self._begin, self._end = Plan(layout, env).fresh()
+        self._fresh: tuple[datetime, datetime] | None = None
         self._backups = Scheduler(layout, env, report)
+
+    def _is_fresh(self) -> bool:
+        """Whether no certificate needs renewal. They are first read when the store and the agents have been forked."""
+        try:
+            self._fresh = self._fresh or Plan(self._layout, self._env).fresh()
+        except (ClusterError, FileNotFoundError, ValueError):
+            return False
+        return self._fresh[0] <= self._env.clock.wall() < self._fresh[1]
 
     def _plan(self) -> Plan:
         return Plan(Layout.load(self._layout.data, self._env) or self._layout, self._env)
@@ -81,9 +90,9 @@ class LocalUpkeep(Upkeep):
         """Renews the certificates and starts the backups that are due."""
         if loss := self._loss():
             return loss
-        if not self._begin <= self._env.clock.wall() < self._end:
+        if not self._is_fresh():
             with contextlib.suppress(BlockingIOError, ClusterError), exclusive(self._layout, self._env, wait=False):
                 plan = self._plan()
                 plan.prepare()
-                self._begin, self._end = plan.fresh()
+                self._fresh = plan.fresh()
         return self._backups.tick() if self._machine in (None, 1) else ''

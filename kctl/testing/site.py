@@ -24,8 +24,9 @@ from kcore.contracts.simulation import USER as SIMULATOR
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env, RealClock
 from kcore.env.net import BACKLOG
+from kctl.local.credentials import Leaf
 from kctl.local.layout import LOCALHOST, TEST_PORT_BASE, Layout
-from kctl.local.pki import Authority, Leaf
+from kctl.local.pki import Authority
 from kctl.testing import deadlock
 from kctl.testing.errors import UsageError
 from kctl.testing.shape import Shape

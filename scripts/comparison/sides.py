@@ -19,7 +19,8 @@ from pathlib import Path
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
 from kcore.env import Env
-from kctl.local.pki import Authority, Leaf, kubeconfig
+from kctl.local.credentials import Leaf, kubeconfig
+from kctl.local.pki import Authority
 from scripts.comparison.client import Client, Request
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -7,7 +7,7 @@ import pytest
 from kcore.contracts.programs import ENFORCE
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, SECRETS
-from kctl.local import pki
+from kctl.local import credentials, pki
 from tests.conformance.pods import says
 from tests.hush import hushed
 from tests.tenants.world import RESTRICTED
@@ -33,7 +33,7 @@ while True:
 
 async def test_stand_in_images_serve_without_seeing_the_files_of_the_machine(pods, tmp_path):
     await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: 'restricted'}}})
-    leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(pki.Leaf('pod', 'pod'))
+    leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(credentials.Leaf('pod', 'pod'))
     pair = ''.join(file.read_text() for file in leaf)
     await pods.make(SECRETS, 'files', stringData={'index.html': hushed('mine'), 'pair': pair})
     volumes = [{'name': 'v', 'secret': {'secretName': 'files'}}]

@@ -11,7 +11,7 @@ import pytest
 from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICES, Resource
-from kctl.local import pki
+from kctl.local import credentials, pki
 from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.hush import hushed
 from tests.support.waiting import until
@@ -192,7 +192,7 @@ server.serve_forever()
 
 async def test_the_api_server_reaches_a_low_port_as_a_proxy_and_as_the_client_of_a_webhook(pods, tmp_path):
     authority, stranger = (pki.Authority(tmp_path / name, Env.real()) for name in 'ab')
-    leaf = authority.ensure(pki.Leaf('pod', 'pod', serves=(f'w.{pods.namespace}.svc',)))
+    leaf = authority.ensure(credentials.Leaf('pod', 'pod', serves=(f'w.{pods.namespace}.svc',)))
     await pods.make(SECRETS, 'tls', stringData={'pair': hushed('') + '\n' + ''.join(file.read_text() for file in leaf)})
     container = probed(tcpSocket={'port': 443}) | {'volumeMounts': [{'name': 'v', 'mountPath': '/tls'}]}
     volumes = [{'name': 'v', 'secret': {'secretName': 'tls'}}]

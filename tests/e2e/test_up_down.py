@@ -24,8 +24,8 @@ pytestmark = pytest.mark.e2e
 AGENT_RSS_BYTES_MAX = (64 if sys.version_info < (3, 12) else 78) * 2**20
 """The most resident memory that a node agent may have.
 
-Forked after the imports of the API server and the manager, an agent would take over 10 MiB more. Later Pythons are
-larger: the same agent takes 72 MiB on 3.14.
+Forked after the imports of the API server and the manager, an agent would take over 10 MiB more, and 4 MiB more with
+`cryptography`. Later Pythons are larger.
 """
 
 

@@ -15,7 +15,7 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kcore.env import Env
 from kcore.meta.gvk import NODES
-from kctl.local import pki
+from kctl.local import credentials, pki
 from tests.support.ports import free_port
 
 ROOT = Path(__file__).parents[2]
@@ -34,18 +34,22 @@ class World:
         (root / 'manifests').mkdir()
         authority = pki.Authority(root / 'pki', env)
         admin = ('system:masters',)
-        authority.ensure(pki.Leaf('kapi', 'kube-apiserver', (), ('127.0.0.1', 'localhost')))
-        authority.ensure(pki.Leaf('kubelet-client', 'kube-apiserver-kubelet-client', admin))
-        self.write_kubeconfig(authority, pki.Leaf('admin', 'kubernetes-admin', admin))
-        self.write_kubeconfig(authority, pki.Leaf('node', f'system:node:{NODE}', ('system:nodes',), ('127.0.0.1',)))
+        authority.ensure(credentials.Leaf('kapi', 'kube-apiserver', (), ('127.0.0.1', 'localhost')))
+        authority.ensure(credentials.Leaf('kubelet-client', 'kube-apiserver-kubelet-client', admin))
+        self.write_kubeconfig(authority, credentials.Leaf('admin', 'kubernetes-admin', admin))
+        self.write_kubeconfig(
+            authority, credentials.Leaf('node', f'system:node:{NODE}', ('system:nodes',), ('127.0.0.1',))
+        )
         self.processes: dict[str, asyncio.subprocess.Process] = {}
         self.prefix: tuple[str, ...] = ()
         """A command that each process is started by."""
 
-    def write_kubeconfig(self, authority: pki.Authority, leaf: pki.Leaf) -> None:
+    def write_kubeconfig(self, authority: pki.Authority, leaf: credentials.Leaf) -> None:
         cert, key = authority.ensure(leaf)
         server = f'https://127.0.0.1:{self.port}'
-        data = pki.kubeconfig([server], authority.certificate_pem, cert.read_bytes(), key.read_bytes(), leaf.name)
+        data = credentials.kubeconfig(
+            [server], authority.certificate_pem, cert.read_bytes(), key.read_bytes(), leaf.name
+        )
         (self.root / f'{leaf.name}.conf').write_bytes(data)
 
     async def spawn(self, name: str, *argv: str) -> None:

@@ -15,7 +15,8 @@ from kclient.errors import ApiError, Forbidden
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.network.serving import serving
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 from kctl.testing import CommandFailed, UsageError
 from tests.testing.objects import deployment, obj, pod, pod_spec
 

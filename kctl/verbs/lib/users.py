@@ -20,7 +20,7 @@ SIGNED_WITHIN_S = 30.0
 def create_user(session: Session, name: str, groups: tuple[str, ...], lasts: str) -> bytes:
     """Create a user and return the kubeconfig. Raises CliError, and Refused if the caller may not approve requests."""
     from kclient import certificates  # noqa: PLC0415 — takes `cryptography` in
-    from kctl.local.pki import ALIAS, kubeconfig  # noqa: PLC0415
+    from kctl.local.credentials import ALIAS, kubeconfig  # noqa: PLC0415
 
     key = certificates.new_key()
     lasts_s = round(seconds(lasts)) if lasts else None

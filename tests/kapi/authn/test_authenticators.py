@@ -23,7 +23,8 @@ from kapi.authn.remote import from_kubeconfig
 from kapi.config import ApiConfig
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 from tests.hush import MARK
 from tests.wire import awkward_json, server
 

@@ -12,7 +12,8 @@ import pytest
 
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, Identity, trouble
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 
 SERVER, CLIENT = Leaf('server', 'server', serves=('127.0.0.1',)), Leaf('client', 'client')
 

@@ -16,8 +16,9 @@ from cryptography.x509.oid import NameOID
 from kapi.storage.encryption import load_keys
 from kclient.kubeconfig import load as load_config
 from kcore.env import Env
+from kctl.local.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
 from kctl.local.layout import ClusterError
-from kctl.local.pki import LEAF_DAYS, RENEW_BEFORE_DAYS, Authority, Leaf, kubeconfig
+from kctl.local.pki import LEAF_DAYS, Authority
 from tests.support.damage import flip_bit
 
 NODE = Leaf('node-1', 'system:node:node-1', ('system:nodes',), ('node-1', '127.128.0.1'))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -13,9 +14,9 @@ import pytest
 
 from kcore.env import Env
 from kctl.local.components import Plan
-from kctl.local.layout import Layout
+from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
-from kctl.local.processes import identity, running
+from kctl.local.processes import identity, in_a_fork, running
 from kctl.local.upkeep import LocalUpkeep
 
 
@@ -67,6 +68,23 @@ def test_nothing_is_written_while_all_certificates_are_valid(layout, env):
     before = layout.kubeconfig.stat().st_ino
     assert LocalUpkeep(layout, env, print).look() == ''
     assert layout.kubeconfig.stat().st_ino == before
+
+
+def test_a_certificate_that_is_lost_before_the_first_look_is_made_again(layout, env):
+    upkeep = LocalUpkeep(layout, env, print)
+    (layout.pki / 'admin.crt').unlink()
+    assert upkeep.look() == ''
+    assert good(layout, env)
+
+
+def test_work_in_a_fork_returns_its_result_or_its_error_and_leaves_nothing_behind():
+    seen = []
+    assert in_a_fork(lambda: seen.append(1) or seen) == [1]
+    assert seen == []
+    with pytest.raises(FileNotFoundError):
+        in_a_fork(lambda: os.stat('/no/such/file'))
+    with pytest.raises(ClusterError, match='was killed'):
+        in_a_fork(lambda: os.kill(os.getpid(), signal.SIGKILL))
 
 
 def test_upkeep_does_not_wait_for_a_command_that_holds_the_clusters_lock(layout, env, clock):

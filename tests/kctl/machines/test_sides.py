@@ -9,8 +9,9 @@ import pytest
 
 from kcore.env import Env
 from kcore.network.tls import Identity
+from kctl.local.credentials import Leaf
 from kctl.local.layout import ClusterError, Layout
-from kctl.local.pki import Authority, Leaf
+from kctl.local.pki import Authority
 from kctl.machines import removal, split
 from kctl.machines.overview import Overview
 from kctl.machines.probe import Contact, probe

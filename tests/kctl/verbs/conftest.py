@@ -15,7 +15,8 @@ import pytest
 from kapi.app import run as run_api
 from kapi.config import ApiConfig
 from kcore.env import Env
-from kctl.local.pki import Authority, Leaf, kubeconfig
+from kctl.local.credentials import Leaf, kubeconfig
+from kctl.local.pki import Authority
 from kctl.main import main
 from tests.support.ports import free_port
 

@@ -18,7 +18,8 @@ from kclient.informer import Store
 from kcore.contracts.ingress import LABELS
 from kcore.env import Env
 from kcore.network.tls import Identity
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 from knode.network.mesh import ingress, offers
 from knode.network.mesh.carrier import Carrier
 from knode.network.mesh.frames import HEAD, PAYLOAD_BYTES_MAX, WINDOW_BYTES, BadFrame, Kind, Open, Reader

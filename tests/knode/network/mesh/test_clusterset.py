@@ -18,7 +18,8 @@ from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES
 from kcore.network.tls import Identity
 from kcore.tasks import start_detached, stop
-from kctl.local.pki import Authority, Leaf
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
 from knode.network.mesh.clusterset import ClusterSet
 from knode.network.mesh.frames import HEAD, Kind, Open
 from knode.network.proxy.dial import Dial
