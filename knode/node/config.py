@@ -66,8 +66,10 @@ class NodeConfig(Config):
     cgroup_root: str = Field(
         '', description='Control group for all containers, e.g. /kubeling; empty: image containers use a delegated one.'
     )
-    pod_network: Literal['auto', 'own', 'host'] = Field(
-        'auto', description='Whether pods get a network of their own; auto: not with host:, py:// or venv: images.'
+    pod_network: Literal['auto', 'own', 'host', 'private'] = Field(
+        'auto',
+        description='Whether pods get a network of their own; auto: not with host:, py:// or venv: images; '
+        'private: the node gets one too.',
     )
     machine_programs: MachinePrograms = Field(
         'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."

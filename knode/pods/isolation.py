@@ -12,7 +12,7 @@ from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
 from knode.pods.model import Verdict, containers_of
 
-Network = Literal['auto', 'own', 'host']
+Network = Literal['auto', 'own', 'host', 'private']
 SAFE_SYSCTLS = frozenset({
     'kernel.shm_rmid_forced', 'net.ipv4.ip_local_port_range', 'net.ipv4.ip_local_reserved_ports',
     'net.ipv4.ip_unprivileged_port_start', 'net.ipv4.ping_group_range', 'net.ipv4.tcp_fin_timeout',
@@ -29,7 +29,7 @@ def _has_host_program(pod: Obj) -> bool:
 
 def wants_own_network(pod: Obj, default: Network) -> bool:
     """Whether the pod is to have its own network namespace. Raises ShimError for a wrong annotation."""
-    wanted = (pod['metadata'].get('annotations') or {}).get(NETWORK, default)
+    wanted = (pod['metadata'].get('annotations') or {}).get(NETWORK, 'own' if default == 'private' else default)
     if wanted not in {'auto', 'own', 'host'}:
         raise ShimError(f'annotation {NETWORK} must be "own", "host" or "auto", not "{wanted}"')
     return not pod['spec'].get('hostNetwork') and (not _has_host_program(pod) if wanted == 'auto' else wanted == 'own')
