@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 
 from kcore.meta.objects import Obj
-from tests.conformance.test_api_operations import life
+from tests.conformance.verbs import life
 
 conformance = pytest.mark.conformance
 SUITE = 'AdmissionWebhook [Privileged:ClusterAdmin]'

@@ -33,7 +33,7 @@ def rows(ids, refusals=(), **settings):
 
 @pytest.fixture(autouse=True)
 def user(monkeypatch):
-    """Pretend to be an ordinary user, whoever runs the tests."""
+    """Replace the id and the name of the user who runs the tests by those of an ordinary one."""
     monkeypatch.setattr('os.geteuid', lambda: 1000)
     monkeypatch.setattr(capabilities, '_name_of_user', lambda: 'ann')
 
