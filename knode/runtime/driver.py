@@ -118,6 +118,12 @@ class Mount:
     """A path inside the source that is mounted instead of it. It is created if missing, and cannot lead outside."""
     recursive: bool = False
     """`read_only` holds for what is mounted below the source, too."""
+    own: bool = False
+    """The source belongs to the pod, so mount points are made in it even if it is `read_only`."""
+    within: str = ''
+    """The directory that stands for `/` while `source` is resolved; empty for the machine's root."""
+    propagation: str = ''
+    """`HostToContainer` or `Bidirectional`; empty: later mounts pass in neither direction."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,8 @@ async def volumes(state: PodState, container: Container, spec: ContainerSpec) ->
             _prepare(m, container.spec, str(root), sub)
         env[f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'] = str(root / sub)
         deep = m.get('recursiveReadOnly', 'Disabled') != 'Disabled'
-        mounts.append(Mount(str(root), m['mountPath'], _is_read_only(m, known[m['name']]), sub, deep))
+        own = any(kind in known[m['name']] for kind in (*CONTENT_KINDS, 'emptyDir'))
+        mounts.append(Mount(str(root), m['mountPath'], _is_read_only(m, known[m['name']]), sub, deep, own))
     if spec.root is None:
         spec = replace(spec, env={**env, **spec.env})
     if isolates:

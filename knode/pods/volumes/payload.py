@@ -1,14 +1,17 @@
 """Files of a volume made of API objects, replaced as one by a symlink swap.
 
 Layout: `..2026_…` holds the files, `..data` points to it, each visible name is a symlink through `..data`; a reader
-sees all old or all new files. Source: pkg/volume/util/atomic_writer.go.
+sees all old or all new files. A directory that holds another volume's mount point is a real one, with links for
+its files, because a mount ends when its mount point is deleted.
+Source: pkg/volume/util/atomic_writer.go, pkg/volume/util/nested_volumes.go.
 """
 
 from __future__ import annotations
 
+import itertools
 import os
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
@@ -32,6 +35,18 @@ Payload = Mapping[str, File]
 """The files of a volume, by relative path."""
 
 
+@dataclass(frozen=True, slots=True)
+class Nested:
+    """The relative paths at which containers mount other volumes inside this one."""
+
+    directories: frozenset[str] = frozenset()
+    unknown: frozenset[str] = frozenset()
+    """The mount points that may be files. The shim makes those that are missing."""
+
+
+FLAT = Nested()
+
+
 def check_path(path: str) -> str:
     """Check that a path is relative and stays inside the volume. Raises VolumeError."""
     parts = PurePosixPath(path).parts
@@ -40,7 +55,7 @@ def check_path(path: str) -> str:
     return path
 
 
-def write(directory: Path, payload: Payload, stamp: str, *, gid: int | None = None) -> bool:
+def write(directory: Path, payload: Payload, stamp: str, *, gid: int | None = None, nested: Nested = FLAT) -> bool:
     """Make `directory` hold exactly `payload`. Returns whether anything changed.
 
     stamp:  distinguishes this version; unique within the directory.
@@ -64,9 +79,8 @@ def write(directory: Path, payload: Payload, stamp: str, *, gid: int | None = No
     draft.unlink(missing_ok=True)
     os.symlink(fresh, draft)
     os.replace(draft, directory / '..data')
-    there = os.listdir(directory)
-    _link(directory, {PurePosixPath(name).parts[0] for name in payload}, there)
-    for name in there:  # the version before, and what an interrupted write has left
+    _link(directory, payload, nested)
+    for name in os.listdir(directory):  # the version before, and what an interrupted write has left
         if name.startswith('..') and name not in {'..data', fresh}:
             shutil.rmtree(directory / name, ignore_errors=True)
     return True
@@ -88,13 +102,30 @@ def _write(path: str, file: File, gid: int | None) -> None:
         os.close(fd)
 
 
-def _link(directory: Path, names: set[str], there: Sequence[str]) -> None:
-    """Make the visible symlinks match `names`. there: the directory's current entries."""
-    for name in there:
-        if not name.startswith('..') and name not in names and (directory / name).is_symlink():
-            os.unlink(directory / name)
-    for name in names.difference(there):
-        os.symlink(f'..data/{name}', directory / name)
+def _link(directory: Path, payload: Payload, nested: Nested) -> None:
+    """Make the visible names match the payload, and keep the mount points."""
+    files = [_prefixes(name) for name in payload]
+    points = nested.directories | nested.unknown
+    real = {above for point in points for above in _prefixes(point)[:-1]} | nested.directories
+    real |= nested.unknown & {above for file in files for above in file[:-1]}
+    links = {next((prefix for prefix in file if prefix not in real), '') for file in files} - {''}
+    for folder in ('', *sorted(real)):
+        if folder and (directory / folder).is_symlink():  # an ephemeral container has added a mount point
+            os.unlink(directory / folder)
+        if folder:
+            (directory / folder).mkdir(0o755, exist_ok=True)
+        for name in (os.path.join(folder, entry) for entry in os.listdir(directory / folder)):
+            if name in links:
+                links.remove(name)
+            elif not name.startswith('..') and name not in points and (directory / name).is_symlink():
+                os.unlink(directory / name)
+    for name in links:
+        os.symlink(f'{"../" * name.count("/")}..data/{name}', directory / name)
+
+
+def _prefixes(path: str) -> list[str]:
+    """The paths of the directories above a relative path, outermost first, and then the path itself."""
+    return list(itertools.accumulate(PurePosixPath(path).parts, '{}/{}'.format))
 
 
 def _bare(payload: Payload) -> dict[str, tuple[bytes, int]]:

@@ -19,8 +19,8 @@ CLONE_NEWNS, CLONE_NEWCGROUP, CLONE_NEWUTS, CLONE_NEWIPC = 0x00020000, 0x0200000
 CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x10000000, 0x20000000, 0x40000000
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
 """Flags of mount(2). The MOUNT_ATTR flags have the same values."""
-MS_BIND, MS_REC, MS_PRIVATE, MS_SLAVE = 4096, 16384, 1 << 18, 1 << 19
-RESOLVE_BENEATH = 8
+MS_BIND, MS_REC, MS_PRIVATE, MS_SLAVE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 19, 1 << 20
+RESOLVE_BENEATH, RESOLVE_IN_ROOT = 8, 16
 AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 _MNT_DETACH = 2
@@ -137,6 +137,11 @@ def restrict(tree: int, flags: int, *, recursive: bool) -> int:
     """Add mount flags to a detached mount, and return it. Raises OSError."""
     _set_attributes(tree, '', _MountAttr(attr_set=flags), recursive=recursive)
     return tree
+
+
+def set_propagation(tree: int, kind: int) -> None:
+    """Make all mounts of a tree MS_PRIVATE, MS_SLAVE or MS_SHARED. Raises OSError."""
+    _set_attributes(tree, '', _MountAttr(propagation=kind), recursive=True)
 
 
 def attach_tree(tree: int, target: str) -> None:

@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from knode.runtime.shim import kernel
-from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_REC, MS_SLAVE
+from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC, MS_SLAVE
 
 UNDER = '.host'
 """The entry of a covering tmpfs under which the covered directory is mounted."""
@@ -30,34 +30,74 @@ class MountError(Exception):
     """A mount failed. The message is for the container's StartError."""
 
 
+def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0) -> list[int]:
+    """Enter a private mount namespace and further `namespaces`, and return a detached copy of each mount's source.
+
+    A copy of a shared mount is its peer. So the sources that propagate are copied before the namespace turns private.
+    Raises OSError, MountError.
+    """
+    kernel.unshare(kernel.CLONE_NEWNS | namespaces)
+    trees = {n: _copy_source(m) for n, m in enumerate(mounts) if m.get('propagation')}
+    kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
+    return [trees[n] if n in trees else _copy_source(m) for n, m in enumerate(mounts)]
+
+
+def _copy_source(mount: Mapping[str, Any]) -> int:
+    source = open_beneath(mount['source'], mount['sub_path'], within=mount.get('within', ''))
+    tree = kernel.copy_tree(f'/proc/self/fd/{source}')
+    os.close(source)
+    if mount.get('propagation') == 'HostToContainer':
+        kernel.set_propagation(tree, MS_SLAVE)
+    if mount['read_only'] and not mount.get('own'):
+        kernel.restrict(tree, MS_RDONLY, recursive=mount['recursive'])
+    return tree
+
+
+def is_sealed_last(mount: Mapping[str, Any]) -> bool:
+    """Whether a mount turns read-only only after the mount points inside it have been made."""
+    return bool(mount['read_only'] and mount.get('own'))
+
+
+def is_key(path: str) -> bool:
+    """Whether a path is the link to a key of a ConfigMap or Secret.
+
+    An update deletes the file behind the link, and any mount on it. So a file is mounted on the link itself.
+    """
+    return os.access(path, os.F_OK) and os.path.islink(path) and '..data' in os.readlink(path).split('/')
+
+
 def mount_all(mounts: Sequence[Mapping[str, Any]], staging: str, *, read_only_root: bool, own_proc: bool) -> None:
     """Enter a new mount namespace and put every mount in its place. Only for a child that will exec. Raises OSError.
 
-    mounts:    source, sub_path (within the source; made when missing), absolute target, read_only, recursive.
+    mounts:    each a `knode.runtime.driver.Mount` as JSON.
     staging:   a directory that becomes the root where a mount path is right below it; made when it is missing.
     own_proc:  /proc shows the PID namespace of the caller, not the machine's.
     """
-    kernel.unshare(kernel.CLONE_NEWNS)
-    kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
+    trees = separate(mounts)
     if own_proc:
         kernel.mount('proc', '/proc', 'proc', MS_NOSUID | MS_NODEV | MS_NOEXEC)
-    # All sources are opened before the first mount, which may cover one of them.
-    sources = [open_beneath(m['source'], m.get('sub_path') or '') for m in mounts]
-    order = sorted(range(len(mounts)), key=lambda n: len(str(mounts[n]['target'])))
     covers: set[int] = set()
-    for n in order:
-        source, (there, missing) = f'/proc/self/fd/{sources[n]}', _find(str(mounts[n]['target']))
-        target = '/'.join((there.rstrip('/'), *missing))
-        _make_room(there, missing, stat.S_ISDIR(os.fstat(sources[n]).st_mode), staging, covers)
-        kernel.mount(source, target, flags=MS_BIND | MS_REC)
-        if mounts[n].get('read_only'):
-            kernel.set_read_only(target, value=True, recursive=bool(mounts[n].get('recursive')))
-        os.close(sources[n])
+    targets: dict[int, str] = {}
+    for n in sorted(range(len(mounts)), key=lambda n: len(os.path.normpath(mounts[n]['target']))):
+        target, directory = mounts[n]['target'], stat.S_ISDIR(os.fstat(trees[n]).st_mode)
+        if directory or not is_key(target):
+            there, missing = _find(target)
+            in_volume = any(f'{there}/'.startswith(f'{outer}/') for outer in targets.values())
+            if missing and not (in_volume and os.access(there, os.W_OK)) and os.stat(there).st_dev not in covers:
+                covers.add(_cover(there, staging))
+            target = _make_room(there, missing, directory)
+        kernel.attach_tree(trees[n], target)
+        os.close(trees[n])
+        targets[n] = target
+    for n, target in targets.items():
+        if is_sealed_last(mounts[n]):
+            kernel.set_read_only(target, value=True, recursive=False)
     if read_only_root:
         kernel.set_read_only('/', value=True, recursive=True)
-        kept = [os.path.realpath(m['target']) for m in mounts if not m.get('read_only')]
-        for target in ('/dev', '/proc', *kept):
+        for target in ('/dev', '/proc'):
             kernel.set_read_only(target, value=False, recursive=True)
+        for n, target in targets.items():  # outer ones first
+            kernel.set_read_only(target, value=mounts[n]['read_only'], recursive=True)
 
 
 def _find(target: str) -> tuple[str, list[str]]:
@@ -95,12 +135,26 @@ def _find_led(target: str) -> tuple[str, list[str]]:
     return _find(led)
 
 
-def open_beneath(root: str, sub: str) -> int:
+def open_within(root: str, path: str) -> int:
+    """A descriptor (O_PATH) of `path`, resolved as if `root` were `/`. Raises OSError."""
+    top = os.open(root, os.O_PATH | os.O_CLOEXEC)
+    try:
+        found = kernel.open_path(top, path, kernel.RESOLVE_IN_ROOT)
+    finally:
+        os.close(top)
+    if found < 0:
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+    return found
+
+
+def open_beneath(root: str, sub: str, *, within: str = '') -> int:
     """A descriptor (O_PATH) of `root/sub`, which never leads out of `root`, whatever symlinks are or get in the way.
 
     Missing directories are made with the mode and owner of `root`. Raises MountError.
+
+    within:  the directory that stands for `/` while `root` is resolved.
     """
-    top = os.open(root, os.O_PATH | os.O_CLOEXEC)
+    top = open_within(within, root) if within else os.open(root, os.O_PATH | os.O_CLOEXEC)
     if not sub:
         return top
     try:
@@ -154,14 +208,10 @@ def hold_in_memory(volumes: Mapping[str, int]) -> None:
         kernel.mount('tmpfs', path, 'tmpfs', MS_NOSUID | MS_NODEV, options)
 
 
-def _make_room(there: str, missing: Sequence[str], directory: bool, staging: str, covers: set[int]) -> None:
-    """Create `missing` below `there`, in this namespace only. covers: the device numbers of the covers so far."""
-    if not missing:
-        if stat.S_ISDIR(os.stat(there).st_mode) != directory:
-            raise MountError(f'mount path "{there}" is {"a file" if directory else "a directory"} on this host')
-        return
-    if os.stat(there).st_dev not in covers:
-        covers.add(_cover(there, staging))
+def _make_room(there: str, missing: Sequence[str], directory: bool) -> str:
+    """Create the mount point `missing` below `there`, and return its path."""
+    if not missing and stat.S_ISDIR(os.stat(there).st_mode) != directory:
+        raise MountError(f'mount path "{there}" is {"a file" if directory else "a directory"} on this host')
     here = there.rstrip('/')
     for n, name in enumerate(missing, 1):
         here = f'{here}/{name}'
@@ -169,6 +219,7 @@ def _make_room(there: str, missing: Sequence[str], directory: bool, staging: str
             os.mkdir(here)
         else:
             os.mknod(here, 0o644)
+    return here
 
 
 def _cover(ancestor: str, staging: str) -> int:

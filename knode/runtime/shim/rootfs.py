@@ -14,9 +14,9 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from knode.runtime.shim import kernel
-from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC
-from knode.runtime.shim.mounts import DEVICES, MountError, open_beneath
+from knode.runtime.shim import kernel, mounts
+from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY, MS_REC
+from knode.runtime.shim.mounts import DEVICES, MountError
 
 INERT = MS_NOSUID | MS_NODEV | MS_NOEXEC
 LINKS = {
@@ -45,13 +45,12 @@ class Tree(NamedTuple):
 def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     """Make the image the caller's root, in a new mount namespace. Raises OSError, MountError."""
     root, privileged = spec['root'], bool(spec['privileged'])
-    kernel.unshare(kernel.CLONE_NEWNS | kernel.CLONE_NEWCGROUP)
-    kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
+    sources = list(zip(spec['mounts'], mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP), strict=True))
     _mount_overlay(root, 0 if privileged else MS_NODEV)
     proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
     system, groups = _sysfs(writable=privileged), list(_control_groups(spec['cgroups']))
     devices = list(_devices(tty=tty, privileged=privileged))
-    volumes = [_volume(m, privileged=privileged) for m in spec['mounts']]
+    volumes = [_volume(m, tree, privileged=privileged) for m, tree in sources]
 
     sys.meta_path.clear()  # from here on an import would run the image's code with the shim's rights
     _pivot(root['upper'])
@@ -64,6 +63,9 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     for tree in (*groups, *sorted(volumes, key=lambda v: len(v.target))):
         _attach(tree)
     _make_directory(spec['cwd'])
+    for mount, source in sources:
+        if mounts.is_sealed_last(mount):
+            kernel.restrict(source, MS_RDONLY, recursive=False)
     kernel.attach_tree(proc, '/proc')  # last, because its magic links lead to whatever a process has open
     if not privileged:
         _mask()
@@ -99,15 +101,10 @@ def _devices(*, tty: bool, privileged: bool) -> Iterator[Tree]:
         yield Tree(kernel.copy_tree(os.ttyname(0)), CONSOLE)
 
 
-def _volume(mount: Mapping[str, Any], *, privileged: bool) -> Tree:
+def _volume(mount: Mapping[str, Any], tree: int, *, privileged: bool) -> Tree:
     """A volume's mount, with nodev unless privileged: root may create device nodes, and nothing else blocks them."""
-    source = open_beneath(mount['source'], mount['sub_path'])
-    tree = kernel.copy_tree(f'/proc/self/fd/{source}')
-    os.close(source)
     if not privileged:
         kernel.restrict(tree, MS_NODEV, recursive=True)
-    if mount['read_only']:
-        kernel.restrict(tree, MS_RDONLY, recursive=mount['recursive'])
     return Tree(tree, os.path.normpath('/' + mount['target'].lstrip('/')))
 
 
@@ -178,6 +175,8 @@ def _make_like(tree: int, path: str) -> None:
 
 def _attach(tree: Tree) -> None:
     target = os.path.realpath(tree.target)
+    if target != tree.target and mounts.is_key(tree.target):
+        target = os.path.join(os.path.realpath(os.path.dirname(tree.target)), os.path.basename(tree.target))
     if target == '/':
         raise MountError(f'mount path "{tree.target}" is the root of the container')
     if f'{target}/'.startswith('/proc/'):
