@@ -10,6 +10,7 @@ from pydantic import Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Address, Config, IpAddress
+from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
 from kcore.contracts.programs import MachinePrograms
 from kcore.meta import quantity
 from knode.node.thresholds import thresholds
@@ -70,6 +71,11 @@ class NodeConfig(Config):
         'auto',
         description='Whether pods get a network of their own; auto: not with host:, py:// or venv: images; '
         'private: the node gets one too.',
+    )
+    cluster_cidr: str = Field(CLUSTER_CIDR, description='Address range of all pods, with --pod-network private.')
+    service_cidr: str = Field(SERVICE_CIDR, description='Address range of Services, with --pod-network private.')
+    publish: tuple[str, ...] = Field(
+        (), description='Ports of the machine that lead to a port of this node or a load balancer: [IP:]8080:80[/udp].'
     )
     machine_programs: MachinePrograms = Field(
         'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."
@@ -184,6 +190,16 @@ class NodeConfig(Config):
         """The URLs to which logs are forwarded, by the kind of target."""
         urls = {'elasticsearch': self.log_forward_elasticsearch, 'loki': self.log_forward_loki}
         return {name: url for name, url in urls.items() if url}
+
+    @model_validator(mode='after')
+    def _network(self) -> Self:
+        for text in self.publish:
+            Published.parse(text)
+        if self.pod_network == 'private':
+            check_ranges(self.cluster_cidr, self.service_cidr)
+        if self.proxy_mode == 'none' and (self.publish or self.pod_network == 'private'):
+            raise ValueError('publish and pod_network private need proxy_mode userspace')
+        return self
 
     @model_validator(mode='after')
     def _log_store(self) -> Self:

@@ -1,0 +1,52 @@
+"""What the components of a cluster with private addresses (`--pod-network private`) agree on."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import IPv4Address, IPv4Network
+from typing import NamedTuple
+
+from kcore.meta.objects import Obj, annotations_of, status_of
+
+CLUSTER_CIDR, SERVICE_CIDR = '10.244.0.0/16', '10.96.0.0/16'
+"""The default ranges of pods and Services. A node has the first address of its podCIDR."""
+MACHINE_ANNOTATION = 'kubeling.dev/machine-address'
+"""The annotation of a Node with a network of its own: the address of its agent on the machine's network."""
+_UNUSABLE = tuple(map(IPv4Network, ('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
+_PUBLISHED = re.compile(r'(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:/(tcp|udp))?', re.ASCII | re.IGNORECASE)
+
+
+def machine_address(node: Obj) -> str:
+    """The address at which programs of a machine reach the node's kubelet and node ports; empty if it has none."""
+    internal = (a.get('address') for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP')
+    return annotations_of(node).get(MACHINE_ANNOTATION) or next(internal, None) or ''
+
+
+def check_ranges(pods: str, services: str) -> None:
+    """Raise ValueError unless a private cluster can have these ranges."""
+    found = IPv4Network(pods), IPv4Network(services)
+    for network in found:
+        if reserved := [other for other in _UNUSABLE if other.overlaps(network)]:
+            raise ValueError(f'{network} overlaps the reserved range {reserved[0]}')
+    if not 16 <= found[0].prefixlen <= 24:
+        raise ValueError(f'the range of pods must be a /16 to a /24, not {pods}')
+    if found[0].overlaps(found[1]):
+        raise ValueError(f'the ranges of pods ({pods}) and Services ({services}) overlap')
+
+
+class Published(NamedTuple):
+    """A port of the machine that leads to a port of the nodes or of a load balancer."""
+
+    ip: str
+    port: int
+    target: int
+    protocol: str
+
+    @staticmethod
+    def parse(text: str) -> Published:
+        """Parse `[IP:]PORT:TARGET[/udp]`. Raises ValueError."""
+        found = _PUBLISHED.fullmatch(text)
+        if not found or not all(0 < int(port) < 65536 for port in found.group(2, 3)):
+            raise ValueError(f'{text!r} is not [IP:]PORT:PORT[/udp], such as 8080:80')
+        ip = str(IPv4Address(found[1] or '127.0.0.1'))
+        return Published(ip, int(found[2]), int(found[3]), (found[4] or 'tcp').upper())
