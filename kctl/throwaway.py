@@ -24,14 +24,16 @@ from typing import Any, NoReturn
 import psutil
 
 from kcore import imports
+from kcore.contracts.capabilities import NO_IMAGES
 from kcore.env import Env
 from kcore.tasks import causes
-from kctl.local import cluster, clusters, environment, launch, lock, up
+from kctl.local import cluster, clusters, environment, launch, lock, status, up
 from kctl.local.layout import TEST_PORT_BASE, ClusterError, Layout
 from kctl.local.pods import kill_pods
 from kctl.local.processes import survivors
 from kctl.local.progress import Progress
 from knode.images.layers.removal import remove_tree
+from knode.images.layers.scratch import temporary_directory
 
 MARK = 'KUBELING_RUN_DIR'
 """This variable identifies the command's processes, also those whose parent has exited."""
@@ -48,7 +50,7 @@ class Throwaway:
     _env: Env = field(default_factory=Env.real)
 
     def __enter__(self) -> Throwaway:
-        self._folder = Path(tempfile.mkdtemp(prefix='kubeling-')).resolve()
+        self._folder = temporary_directory().resolve()
         self._command: list[psutil.Process] = []
         self._socket, theirs = socket.socketpair()
         self._keeper = os.fork()
@@ -143,6 +145,10 @@ def _processes(layout: Layout, env: Env) -> Iterator[Path]:
         launch.launched(layout, env, held, progress.say, owner=owner, movable=True) as (placed, reports),
     ):
         asyncio.run(up.up(placed, reports, env, progress))
+    if 'registry' in placed.image_sources:
+        for table in asyncio.run(status.capabilities(placed, env)):
+            if NO_IMAGES in table:
+                print(f'kubeling: this cluster runs no images of registries.\n{table}', file=sys.stderr)
     yield layout.kubeconfig
 
 

@@ -11,6 +11,8 @@ from kcore.meta.objects import Obj
 from kctl.printers import aligned
 
 HEADER = ('CONTAINERS', 'ON THIS MACHINE', 'TO CHANGE IT, AS ROOT')
+REMEDY_CHARS_MAX = 40
+"""A longer command is printed below the table, where it can be copied as one line."""
 
 
 def tables(nodes: Iterable[Obj]) -> list[str]:
@@ -24,6 +26,9 @@ def tables(nodes: Iterable[Obj]) -> list[str]:
 
 
 def _table(text: str, names: Iterable[str]) -> str:
-    rows = [HEADER, *(tuple(map(str, row)) for row in orjson.loads(text))]
+    rows = [tuple(map(str, row)) for row in orjson.loads(text)]
+    long = dict.fromkeys(remedy for *_, remedy in rows if len(remedy) > REMEDY_CHARS_MAX)
+    marks = {remedy: f'[{n}]' for n, remedy in enumerate(long, 1)}
     title = f'{", ".join(names)}:\n' if names else ''
-    return title + aligned(rows)
+    table = aligned([HEADER, *((*cells, marks.get(remedy, remedy)) for *cells, remedy in rows)])
+    return '\n'.join((title + table, *(f'{mark} {remedy}' for remedy, mark in marks.items())))

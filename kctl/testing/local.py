@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from kctl.testing.errors import CommandFailed
+from knode.images.layers.removal import remove_tree
+from knode.images.layers.scratch import temporary_directory
 
 WORD_S = 120.0
 """Longest time for one command."""
@@ -57,7 +57,7 @@ def local_cluster(*, nodes: int = 1, stores: int = 1, flags: Sequence[str] = ())
 
     Raises CommandFailed.
     """
-    folder = Path(tempfile.mkdtemp(prefix='kubeling-'))
+    folder = temporary_directory()
     made = LocalCluster(folder / 'cluster')
     where = ('--data-dir', str(made.data))
     shape = (f'--nodes={nodes}', f'--stores={stores}', '--with-parent')
@@ -66,4 +66,5 @@ def local_cluster(*, nodes: int = 1, stores: int = 1, flags: Sequence[str] = ())
         yield made
         made.kctl('cluster', 'delete', '--yes', *where)
     finally:
-        shutil.rmtree(folder, ignore_errors=True)  # which ends what may still run
+        with contextlib.suppress(OSError):  # a component that still runs may add a file
+            remove_tree(folder)  # which ends what may still run

@@ -6,7 +6,6 @@ import base64
 import hmac
 import secrets
 import socket
-import tempfile
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
@@ -32,6 +31,7 @@ from kctl.testing.errors import UsageError
 from kctl.testing.shape import Shape
 from knode.agent import simulated_machine
 from knode.images.layers.removal import remove_tree
+from knode.images.layers.scratch import temporary_directory
 from knode.node.config import NodeConfig
 
 C = TypeVar('C', bound=Config)
@@ -57,7 +57,7 @@ def _keys() -> Mapping[str, bytes]:
 class Site:
     def __init__(self, shape: Shape, cleanup: ExitStack) -> None:
         self._shape, self._secret = shape, secrets.token_bytes()
-        self.folder = Path(tempfile.mkdtemp(prefix='kubeling-'))
+        self.folder = temporary_directory()
         cleanup.callback(remove_tree, self.folder)
         self.authority = _keys()['ca.crt']
         self._pki = self.folder / 'pki'

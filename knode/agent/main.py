@@ -208,9 +208,9 @@ class Agent:
         """Run the pods until a new agent asks to take over."""
         config, keeper, server = self._config, self._keeper, self._server
         try:
-            await self._images.prepare()
             for driver in self._drivers.values():
                 await driver.prepare()
+            await self._images.prepare(self._drivers[DEFAULT].capabilities.refusals.get('images', ''))
             rows = table(self._drivers[DEFAULT].capabilities, self._images.refusal, self._env.disk)
             keeper.annotations[CAPABILITIES] = encoded(rows)
             images = ImageHandlers(self._images, self._images_in_use).routes() if self._images.registry else ()

@@ -111,8 +111,12 @@ class ImageStore:
         self._used: dict[str, float] = {}
         """Monotonic second of the last use, by `Image.id`."""
 
-    async def prepare(self) -> None:
-        if self.registry is not None and ('registry' in self._sources or self.registry.records.all()):
+    async def prepare(self, unfit: str = '') -> None:
+        """unfit: why the runtime cannot give a container a root of its own; empty if it can."""
+        if self.registry is None:
+            return
+        self.registry.unfit = unfit
+        if 'registry' in self._sources or self.registry.records.all():
             await self.registry.prepare()
             log.info('images', sources=self._sources, refusal=self.registry.refusal)
 

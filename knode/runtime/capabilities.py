@@ -8,24 +8,21 @@ from __future__ import annotations
 import os
 import pwd
 import shutil
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import astuple, dataclass
-from pathlib import Path
 
 import orjson
 
+from kcore.contracts.capabilities import NO_IMAGES
 from kcore.env import Disk
 from knode.node.linux.userns import Ids, subordinate
+from knode.runtime import remedies
 from knode.runtime.driver import Capabilities
 
-SWITCHES: Mapping[str, tuple[str, str]] = {
-    'user.max_user_namespaces': ('0', '15000'),
-    'kernel.unprivileged_userns_clone': ('0', '1'),
-    'kernel.apparmor_restrict_unprivileged_userns': ('1', '0'),
-}
-"""The sysctls that deny namespaces to ordinary users, each with the value that denies and one that allows."""
 FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
-PRIVILEGED_PORTS = 1024
+NO_NAMESPACE, NO_OVERLAY = 'no user namespace', 'overlayfs does not work'
+"""The end of one reason why a node runs no images, and the beginning of another."""
+OTHER_DISK = '(as yourself) choose a --data-dir, or a TMPDIR for `kctl cluster run`, on ext4, XFS or Btrfs'
 DELEGATE = '(as yourself) systemd-run --user --scope kctl cluster up'
 SUBORDINATE = '100000-165535'
 
@@ -42,35 +39,38 @@ def table(can: Capabilities, images: str, disk: Disk) -> tuple[Row, ...]:
     """The rows that describe this machine. images: why the node runs no registry images; empty if it does."""
     if can.simulated:
         return (Row('pods', 'simulated'),)
-    return tuple(_rows(can, images, lambda name: _setting(disk, name)))
+    return tuple(_rows(can, images, disk))
 
 
 def encoded(rows: tuple[Row, ...]) -> str:
     return orjson.dumps([astuple(row) for row in rows]).decode()
 
 
-def _rows(can: Capabilities, images: str, setting: Callable[[str], str]) -> Iterator[Row]:
-    switches = (f'sysctl -w {name}={good}' for name, (bad, good) in SWITCHES.items() if setting(name) == bad)
-    unlock = next(switches, '') if can.ids is None else ''
+def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
+    unlock = remedies.namespaces(disk) if can.ids is None else ''
+    unmask = f'(on the host) {remedies.DOCKER_RUN} …' if remedies.in_docker(disk) else ''
 
-    def own(what: str, have: str, without: str, why: str) -> Row:
-        return Row(what, f'{without} ({why})' if why else have, unlock if why else '')
+    def own(what: str, have: str, without: str, why: str, remedy: str) -> Row:
+        return Row(what, f'{without} ({why})', remedy) if why else Row(what, have)
 
-    yield own('images', 'of registries, each container with its own files', 'stand-ins only', images)
-    yield _users(can.ids)
-    yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''))
-    yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''))
+    for_images = OTHER_DISK if images.startswith(NO_OVERLAY) else unlock if images.endswith(NO_NAMESPACE) else ''
+    yield own('images', 'of registries, each container with its own files', NO_IMAGES, images, for_images)
+    yield _users(can.ids) if can.ids is not None else Row('users', "only the agent's", unlock)
+    yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
+    yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''), unlock)
     if can.limits_memory:
         yield Row('limits', 'enforced by control groups')
     else:
         delegates = not images and os.path.exists('/sys/fs/cgroup/user.slice')
         yield Row('limits', 'memory is watched by the agent, cpu is free', DELEGATE if delegates else '')
-    if os.geteuid() != 0 and int(setting(FIRST_PORT) or 0) > 0:
-        have = f"pods' ports below {setting(FIRST_PORT)} are reached by pods, not by this machine"
-        yield Row('ports', have, f'sysctl -w {FIRST_PORT}=0')
+    first = int(remedies.setting(disk, FIRST_PORT) or 0)
+    if os.geteuid() != 0 and first > 0:
+        have = f"pods' ports below {first} are reached by pods, not by this machine"
+        remedy = '' if remedies.in_docker(disk) else remedies.sysctl({FIRST_PORT: '0'})
+        yield Row('ports', f'pods cannot listen below {first}' if 'network' in can.refusals else have, remedy)
 
 
-def _users(ids: Ids | None) -> Row:
+def _users(ids: Ids) -> Row:
     if ids is Ids.ROOT:
         return Row('users', "the machine's")
     if ids is Ids.RANGE:
@@ -90,12 +90,4 @@ def _name_of_user() -> str:
     try:
         return pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
-        return ''
-
-
-def _setting(disk: Disk, name: str) -> str:
-    """The value of a sysctl; empty if the kernel has no such setting."""
-    try:
-        return disk.read(Path('/proc/sys') / name.replace('.', '/')).decode().strip()
-    except OSError:
         return ''

@@ -37,7 +37,7 @@ class Capabilities:
     ids: Ids | None = None
     """The user ids of containers; None if there is neither a user namespace nor the privilege to do without."""
     refusals: Mapping[str, str] = field(default_factory=dict)
-    """`mounts`, `pids` or `network` → why the kernel does not isolate it."""
+    """`mounts`, `pids`, `images` or `network` → why the kernel does not isolate it."""
     simulated: bool = False
     """Containers have no processes, so mounts, privileges and hooks succeed without an effect."""
 

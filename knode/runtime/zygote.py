@@ -7,6 +7,7 @@ exists before the shim does, and the zygote never waits.
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import sys
 from collections.abc import Sequence
@@ -107,6 +108,7 @@ class Zygote:
             return self._control
 
     async def _start(self) -> socket.socket:
+        """Start the zygote. It needs PATH for `newuidmap`, and a failure of its start appears in the agent's log."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.setblocking(False)
         arguments, kept = self.keeps
@@ -115,7 +117,8 @@ class Zygote:
             with theirs:
                 self._process = await self._env.processes.spawn(
                     [sys.executable, '-I', flags, str(SHIM_MAIN), *([self.ids] if self.ids else []), *arguments],
-                    stdin=theirs.fileno(), env={}, new_session=True, pass_fds=kept,
+                    stdin=theirs.fileno(), stderr=2, env={'PATH': os.environ.get('PATH', os.defpath)},
+                    new_session=True, pass_fds=kept,
                 )  # fmt: skip
         except BaseException:
             ours.close()

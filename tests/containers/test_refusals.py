@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+
 import pytest
 
 from tests.conformance.pods import open_world
@@ -10,6 +13,8 @@ from tests.e2e.conftest import LocalCluster
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('userns')]
 
+OFFLINE = '--image-sources=catalogue,registry'
+"""A node without namespaces contacts no registry."""
 WITHOUT_NAMESPACES = (
     'unshare', '--map-user=4242', '--map-group=4242', '--keep-caps', 'sh', '-c',
     'echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --inh-caps=-all --ambient-caps=-all "$@"', '-',
@@ -33,3 +38,11 @@ async def test_without_namespaces_up_prints_the_remedy_and_pods_get_events(regis
             assert 'the kernel gives user 4242 no user namespace' in await pods.event('Failed')
     finally:
         machine.down()
+
+
+@pytest.mark.needs('minutes')
+def test_cluster_run_prints_the_table_where_pods_get_no_images():
+    argv = [*WITHOUT_NAMESPACES, sys.executable, '-m', 'kctl', 'cluster', 'run', '--nodes=1', OFFLINE, '--', 'true']
+    done = subprocess.run(argv, capture_output=True, text=True, check=True, timeout=120)
+    assert done.stderr.startswith('kubeling: this cluster runs no images of registries.')
+    assert 'sysctl -w user.max_user_namespaces=' in done.stderr

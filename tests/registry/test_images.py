@@ -243,3 +243,30 @@ async def test_docker_logins_come_from_the_file_and_from_helpers(open_images, se
         (tmp_path / 'config.json').write_text(json.dumps(config))
         assert (await pull(images, served, 'app:1')).layers, config
     assert {headers['Accept-Encoding'] for _, headers in served.requests} == {'identity'}
+
+
+async def test_a_runtime_that_cannot_change_the_root_pulls_nothing(tmp_path, served):
+    images = RegistryImages(Env.real(), Place(tmp_path, 'a', 'amd64', Hosts(), tmp_path))
+    await ImageStore(Env.real(), tmp_path / 'own', registry=images).prepare('Invalid argument')
+    with pytest.raises(ImageError, match='a container cannot have its own root: Invalid argument'):
+        await pull(images, served, 'app:1')
+
+
+WITHOUT_ATTRIBUTES = """
+import json, os, subprocess, sys, tempfile
+from knode.images.layers import scratch
+from knode.runtime.shim import kernel
+tempfile.tempdir, scratch.ON_DISK, unpacker = sys.argv[1:]
+kernel.mount('ramfs', tempfile.tempdir, 'ramfs')
+print(scratch.temporary_directory().parent, os.listdir(tempfile.tempdir), flush=True)
+request = {'operation': 'probe', 'ids': 'root', 'draft': tempfile.tempdir, 'import_path': []}
+subprocess.run([sys.executable, '-S', unpacker], input=json.dumps(request), text=True)
+"""
+
+
+def test_a_file_system_without_extended_attributes_is_refused_and_temporary_clusters_avoid_it(tmp_path):
+    (unfit := tmp_path / 'unfit').mkdir()
+    argv = ['unshare', '--map-root-user', '--mount', sys.executable, '-c', WITHOUT_ATTRIBUTES, unfit, tmp_path, PROGRAM]
+    chosen, probed = subprocess.check_output(argv, cwd=Path(__file__).parents[2], text=True).splitlines()
+    assert chosen == f'{tmp_path} []'
+    assert json.loads(probed) == {'refused': 'its file system has no extended attributes'}

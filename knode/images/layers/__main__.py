@@ -80,11 +80,14 @@ def delete(request: dict[str, Any]) -> dict[str, Any]:
 
 
 def probe(request: dict[str, Any]) -> dict[str, Any]:
-    """Mount an overlay in `draft` and write to it."""
+    """Mount an overlay in `draft`, and replace a directory of its lower layer, which takes an attribute."""
     os.chdir(request['draft'])
-    os.makedirs(f'below/{overlay.FILES}')
+    if not overlay.has_attributes('.'):
+        raise LayerError('its file system has no extended attributes')
+    os.makedirs(f'below/{overlay.FILES}/replaced')
     overlay.enter('.', ['below'])
-    os.mkdir('works')
+    os.rmdir('replaced')
+    os.mkdir('replaced')
     return {}
 
 

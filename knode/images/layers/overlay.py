@@ -13,6 +13,9 @@ FILES, WORK, ROOT = 'fs', 'work', 'root'
 """Directories of a draft: the new layer, overlayfs's work directory, the mount point."""
 OPTIONS_BYTES_MAX = 4095
 """Limit of mount options: one page. With relative names it fits 127 layers, the most that any builder makes."""
+OVERLAY = 'userxattr,volatile,index=off'
+"""`userxattr` lets unprivileged mounts read the layer, and `volatile` leaves syncs to the caller. Some kernels have
+`index` on by default, which keeps hard links in the work directory."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -28,20 +31,31 @@ def enter(draft: str, below: Sequence[str]) -> None:
     os.chdir('/')
 
 
+def has_attributes(directory: str) -> bool:
+    """Whether a directory's file system keeps `user.*` attributes. tmpfs does only since Linux 6.6. Raises OSError."""
+    try:
+        os.setxattr(directory, 'user.kubeling', b'')
+    except OSError as e:
+        if e.errno != errno.ENOTSUP:
+            raise
+        return False
+    os.removexattr(directory, 'user.kubeling')
+    return True
+
+
 def sync(directory: int) -> None:
     """Write a directory's file system to disk. One call costs far less than an fsync for each file."""
     _check(_libc.syncfs(directory), 'syncfs')
 
 
 def _stack(draft: str, below: Sequence[str]) -> None:
-    """Mount the overlay. `userxattr` lets unprivileged mounts read the layer; `volatile` leaves syncs to the caller."""
     for name in (WORK, ROOT):
         os.mkdir(f'{draft}/{name}', 0o700)
     _check(_libc.unshare(CLONE_NEWNS), 'mount namespace')
     _mount('none', '/', '', MS_REC | MS_PRIVATE, '')
     top = f'/proc/self/fd/{os.open(draft, os.O_PATH)}'  # short, and without commas
     lower = ':'.join(f'{layer}/{FILES}' for layer in below)
-    options = f'userxattr,volatile,lowerdir={lower},upperdir={top}/{FILES},workdir={top}/{WORK}'
+    options = f'{OVERLAY},lowerdir={lower},upperdir={top}/{FILES},workdir={top}/{WORK}'
     if len(options) > OPTIONS_BYTES_MAX:
         raise OSError(errno.E2BIG, f'{len(below)} layers are more than the kernel can stack')
     _mount('overlay', f'{draft}/{ROOT}', 'overlay', 0, options)

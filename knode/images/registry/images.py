@@ -24,6 +24,7 @@ from knode.images.registry.reach import Reach
 from knode.images.registry.records import Records, StoredImage
 from knode.node.errors import ImageError
 from knode.node.linux import userns
+from knode.runtime.capabilities import NO_NAMESPACE, NO_OVERLAY
 
 READ_BYTES = 1 << 20
 
@@ -51,6 +52,8 @@ class RegistryImages:
         self._preparing, self._prepared = asyncio.Lock(), False
         self.refusal = ''
         """Why this node cannot run OCI images. Set by `prepare`."""
+        self.unfit = ''
+        """Why the runtime cannot give a container a root of its own."""
 
     async def prepare(self) -> None:
         """Test once what the kernel allows. On a full disk the next call repeats the test."""
@@ -59,7 +62,10 @@ class RegistryImages:
                 return
             ids = await self._env.disk.offload(userns.available)
             if ids is None:
-                self.refusal = f'the kernel gives user {os.geteuid()} no user namespace'
+                self.refusal = f'the kernel gives user {os.geteuid()} {NO_NAMESPACE}'
+                return
+            if self.unfit:
+                self.refusal = f'a container cannot have its own root: {self.unfit}'
                 return
             store = LayerStore(self._env, self.place.root, self.place.node, ids)
             try:
@@ -67,7 +73,7 @@ class RegistryImages:
                 self._prepared = True
             except (OSError, ImageError) as e:
                 if not (isinstance(e, OSError) and is_full(e)):
-                    self.refusal = f'overlayfs does not work in {self.place.root}: {e}'
+                    self.refusal = f'{NO_OVERLAY} in {self.place.root}: {getattr(e, "strerror", e)}'
                     return
             self._installer = Installer(store, self.records)
 
@@ -75,7 +81,7 @@ class RegistryImages:
         """The image installer. Raises ImageError if this node cannot run OCI images."""
         await self.prepare()
         if self._installer is None or self.refusal:
-            raise ImageError(f'this node runs no images from registries: {self.refusal}')
+            raise ImageError(f'this node runs no images from registries: {self.refusal}; see `kctl cluster status`')
         return self._installer
 
     async def close(self) -> None:

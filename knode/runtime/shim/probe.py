@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Callable
 
@@ -9,21 +10,25 @@ from knode.runtime.shim import kernel
 
 
 def look() -> dict[str, str]:
-    """Try each feature, and return why it failed or an empty string. Each attempt depends on those before it."""
-    found, failed = {}, ''
-    for name, attempt in ATTEMPTS.items():
-        if not failed:
-            try:
-                attempt()
-            except OSError as e:
-                failed = e.strerror or str(e)
-        found[name] = failed
-    return found
+    """Try each feature, and return why it failed or an empty string. The others depend on `mounts`."""
+    mounts = _failure(_mounts)
+    return {'mounts': mounts, 'pids': mounts or _failure(_own_proc), 'images': mounts or _failure(_own_root)}
+
+
+def _failure(attempt: Callable[[], None]) -> str:
+    try:
+        attempt()
+    except OSError as e:
+        return 'the kernel lacks system calls of Linux 5.12' if e.errno == errno.ENOSYS else e.strerror or str(e)
+    return ''
 
 
 def _mounts() -> None:
+    """Try a mount namespace, and the calls with which a read-only volume is mounted."""
     kernel.unshare(kernel.CLONE_NEWNS)
     kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
+    tree = kernel.restrict(kernel.copy_tree('/dev'), kernel.MS_RDONLY, recursive=True)
+    kernel.open_path(tree, 'null', 0)
 
 
 def _own_proc() -> None:
@@ -33,4 +38,11 @@ def _own_proc() -> None:
     kernel.mount('proc', '/proc', 'proc', kernel.MS_NOSUID | kernel.MS_NODEV | kernel.MS_NOEXEC)
 
 
-ATTEMPTS: dict[str, Callable[[], None]] = {'mounts': _mounts, 'pids': _own_proc}
+def _own_root() -> None:
+    """Try what `rootfs.enter` needs besides overlayfs, which is tried where the images are stored."""
+    kernel.unshare(kernel.CLONE_NEWCGROUP)
+    kernel.attach_tree(kernel.new_tree('tmpfs', 0), '/dev')
+    os.chdir('/dev')
+    os.mkdir('pts')
+    kernel.mount('devpts', 'pts', 'devpts', options='newinstance')
+    kernel.pivot_root('.', '.')

@@ -118,8 +118,8 @@ def _mount_overlay(root: Mapping[str, Any], flags: int) -> None:
     store = os.path.commonpath([os.path.dirname(layer) for layer in root['layers']])
     lower = ':'.join(layer[len(store) + 1 :] for layer in root['layers'])
     os.chdir(store)
-    options = f'userxattr,volatile,lowerdir={lower},upperdir=/proc/self/fd/{upper},workdir=/proc/self/fd/{work}'
-    kernel.mount('overlay', root['upper'], 'overlay', flags, options)
+    directories = f'lowerdir={lower},upperdir=/proc/self/fd/{upper},workdir=/proc/self/fd/{work}'
+    kernel.mount('overlay', root['upper'], 'overlay', flags, f'userxattr,volatile,index=off,{directories}')
     # The kernel's marker would refuse a second mount (`single_user`), and its mode the removal by the agent.
     os.chmod('work', 0o700, dir_fd=work)
     os.unlink('work/incompat/volatile/dirty', dir_fd=work)

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+import errno
+import os
+import sys
+from unittest.mock import Mock
+
 import pytest
 
+from kcore.contracts.capabilities import ANNOTATION
+from kctl.local.capabilities import tables
 from knode.node.linux.userns import Ids
 from knode.runtime import capabilities
-from knode.runtime.capabilities import table
+from knode.runtime.capabilities import encoded, table
 from knode.runtime.driver import Capabilities
+from knode.runtime.shim import probe
 
 NO_NAMESPACE = dict.fromkeys(('mounts', 'pids', 'network'), 'no user namespace')
 
@@ -24,10 +32,13 @@ class Settings:
             raise FileNotFoundError(path)
         return f'{self.given[name]}\n'.encode()
 
+    def exists(self, path):
+        return str(path) in self.given
 
-def rows(ids, refusals=(), **settings):
+
+def rows(ids, refusals=(), images=None, **settings):
     can = Capabilities(ids=ids, refusals=dict(refusals))
-    found = table(can, can.refusals.get('mounts', ''), Settings(**settings))
+    found = table(can, can.refusals.get('mounts', '') if images is None else images, Settings(**settings))
     return {row.what: (row.have, row.remedy) for row in found}
 
 
@@ -38,19 +49,60 @@ def user(monkeypatch):
     monkeypatch.setattr(capabilities, '_name_of_user', lambda: 'ann')
 
 
+KEPT = '>> /etc/sysctl.d/99-kubeling.conf'
+PROFILE = (
+    f"""echo 'abi <abi/4.0>, profile kubeling "{os.path.realpath(sys.executable)}" flags=(unconfined) {{ userns, }}'"""
+    ' > /etc/apparmor.d/kubeling && apparmor_parser -r /etc/apparmor.d/kubeling'
+)
+DOCKER = (
+    'docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined '
+    '--security-opt systempaths=unconfined …'
+)
+UBUNTU, IN_DOCKER = {'kernel__apparmor_restrict_unprivileged_userns': '1'}, {'__.dockerenv': ''}
+
+
 @pytest.mark.parametrize(
     ('settings', 'remedy'),
     [
-        ({'user__max_user_namespaces': '0'}, 'sysctl -w user.max_user_namespaces=15000'),
-        ({'kernel__apparmor_restrict_unprivileged_userns': '1'},
-         'sysctl -w kernel.apparmor_restrict_unprivileged_userns=0'),
+        ({'user__max_user_namespaces': '0'}, f'sysctl -w user.max_user_namespaces=15000 {KEPT}'),
+        (UBUNTU, PROFILE),
+        (UBUNTU | {'kernel__unprivileged_userns_clone': '0'},
+         f'sysctl -w kernel.unprivileged_userns_clone=1 {KEPT} && {PROFILE}'),
+        (IN_DOCKER, f'(on the host) {DOCKER}'),
+        (IN_DOCKER | UBUNTU,
+         f'(on the host) sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 {KEPT} && {DOCKER}'),
         ({'user__max_user_namespaces': '100'}, ''),
     ],
 )  # fmt: skip
-def test_a_machine_without_user_namespaces_names_the_setting_that_forbids_them(settings, remedy):
+def test_a_machine_without_user_namespaces_names_a_lasting_remedy_for_each_cause(settings, remedy):
     found = rows(None, NO_NAMESPACE, **settings)
     assert found['images'] == ('stand-ins only (no user namespace)', remedy)
     assert found['network'] == ("the machine's (no user namespace)", remedy)
+    assert found['users'] == ("only the agent's", remedy)
+
+
+def test_the_remedy_for_images_fits_the_reason():
+    assert '--data-dir' in rows(Ids.SINGLE, images='overlayfs does not work in /mnt/c: invalid argument')['images'][1]
+    assert rows(None, NO_NAMESPACE, images='its settings name no registry', **UBUNTU)['images'][1] == ''
+
+
+def test_a_masked_proc_has_a_remedy_only_in_docker():
+    assert rows(Ids.SINGLE, {'pids': 'refused'}, **IN_DOCKER)['processes'][1] == f'(on the host) {DOCKER}'
+    assert rows(Ids.SINGLE, {'pids': 'refused'}, **UBUNTU)['processes'][1] == ''
+
+
+def test_a_long_remedy_is_printed_once_below_the_table():
+    said = encoded(table(Capabilities(refusals=NO_NAMESPACE), 'no user namespace', Settings(**UBUNTU)))
+    [text] = tables([{'metadata': {'name': 'n', 'annotations': {ANNOTATION: said}}}])
+    assert text.splitlines()[1].endswith('[1]')
+    assert text.splitlines()[-1] == f'[1] {PROFILE}'
+    assert text.count(PROFILE) == 1
+
+
+def test_a_kernel_without_the_newer_mount_calls_isolates_nothing(monkeypatch):
+    lacking = Mock(side_effect=OSError(errno.ENOSYS, 'Function not implemented'))
+    monkeypatch.setattr(probe, 'kernel', Mock(restrict=lacking, MS_REC=0, MS_PRIVATE=0))
+    assert probe.look() == dict.fromkeys(('mounts', 'pids', 'images'), 'the kernel lacks system calls of Linux 5.12')
 
 
 @pytest.mark.parametrize(
@@ -69,5 +121,7 @@ def test_a_user_with_a_single_id_is_shown_the_command_that_gives_more(monkeypatc
 
 
 def test_low_ports_are_listed_only_while_the_kernel_restricts_them():
-    assert rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='1024')['ports'][1].endswith('port_start=0')
+    assert rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='1024')['ports'][1].endswith(f'start=0 {KEPT}')
+    shared = rows(None, NO_NAMESPACE, net__ipv4__ip_unprivileged_port_start='1024')
+    assert shared['ports'][0] == 'pods cannot listen below 1024'
     assert 'ports' not in rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='0')
