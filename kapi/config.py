@@ -9,7 +9,7 @@ from typing import Self
 from pydantic import Field, field_validator, model_validator
 from pydantic_settings import SettingsConfigDict
 
-from kapi.addons import names as addon_names
+from kapi import addons as manifests
 from kcore.config import Address, Config
 from kcore.contracts.programs import MachinePrograms
 
@@ -107,12 +107,16 @@ class ApiConfig(Config):
     max_mutating_requests_inflight: int = Field(200, ge=1, description='Concurrent writes before 429.')
     request_timeout_s: float = Field(60.0, gt=0, description='Timeout of all requests except watches and streams.')
 
+    @property
+    def chosen_addons(self) -> list[str]:
+        return [name for name in manifests.names() if self.addons and name not in self.disable_addons]
+
     @field_validator('disable_addons')
     @classmethod
     def _known_addons(cls, names: tuple[str, ...]) -> tuple[str, ...]:
         for name in names:
-            if name not in addon_names():
-                raise ValueError(f'there is no add-on {name!r}; known: {", ".join(addon_names())}')
+            if name not in manifests.names():
+                raise ValueError(f'there is no add-on {name!r}; known: {", ".join(manifests.names())}')
         return names
 
     @field_validator('service_cidr')

@@ -144,7 +144,9 @@ class Client:
             item.setdefault('kind', r.kind)
         return ObjectList(items, str(meta.get('resourceVersion') or ''), str(meta.get('continue') or ''))
 
-    async def create(self, r: Resource, obj: Obj, *, subresource: str | None = None, name: str | None = None) -> Obj:
+    async def create(
+        self, r: Resource, obj: Obj, *, subresource: str | None = None, name: str | None = None, field_manager: str = ''
+    ) -> Obj:
         """Create an object.
 
         Namespace (and `name`, for a subresource such as binding) come from `obj.metadata` unless given.
@@ -154,7 +156,7 @@ class Client:
         meta = obj.get('metadata') or {}
         where, name = meta.get('namespace'), name or meta.get('name') or ''
         path = _object(r, where, name, subresource) if subresource else _collection(r, where)
-        return await self._json('POST', path, body=_typed(r, obj))
+        return await self._json('POST', path, params=_params(fieldManager=field_manager), body=_typed(r, obj))
 
     async def update(self, r: Resource, obj: Obj, *, subresource: str | None = None) -> Obj:
         """Replace an object; with metadata.resourceVersion, only that revision. Raises Conflict, NotFound, Invalid."""

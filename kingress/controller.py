@@ -28,7 +28,8 @@ from kingress.writer import NAME, Writer
 
 ROUTING = (
     ingress.INGRESSES, ingress.INGRESSCLASSES, ingress.GATEWAYCLASSES, ingress.GATEWAYS, ingress.HTTPROUTES,
-    ingress.GRPCROUTES, ingress.REFERENCEGRANTS,
+    ingress.GRPCROUTES, ingress.REFERENCEGRANTS, ingress.LISTENERSETS, ingress.BACKENDTLSPOLICIES,
+    *ingress.STREAMROUTES,
 )  # fmt: skip
 REFERENCED = SERVICES, SECRETS, NAMESPACES
 """Resources whose changes matter only if the latest plan has looked the object up."""

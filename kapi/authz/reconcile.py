@@ -1,18 +1,20 @@
 """Completes a stored default role or binding: adds what it lacks and removes nothing.
 
-An object with the annotation `autoupdate: "false"` is left alone. Source: component-helpers/auth/rbac/reconciliation.
+An object with the annotation `autoupdate: "false"` is left alone, and so is the replacement of a built-in role.
+Source: component-helpers/auth/rbac/reconciliation.
 """
 
 from __future__ import annotations
 
+from kapi.addons import REPLACES
 from kapi.authz.policy import AUTOUPDATE
 from kapi.authz.rbac import rule_of, uncovered
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, annotations_of
 
 
 def complete(stored: Obj, wanted: Obj) -> None:
     meta = stored['metadata']
-    if (meta.get('annotations') or {}).get(AUTOUPDATE) == 'false':
+    if annotations_of(stored).get(AUTOUPDATE) == 'false' or REPLACES in annotations_of(stored):
         return
     if stored.get('roleRef') != wanted.get('roleRef'):
         return  # the administrator's own binding: the default subjects must not get its role

@@ -28,9 +28,6 @@ log = structlog.get_logger('kapi.addons')
 
 RECORD: Obj = {'metadata': {'namespace': 'kube-system', 'name': 'kubeling-addons'}}
 RETRY_S = 10.0
-DEFAULT_MARK = '/is-default-class'
-NEW_CLUSTERS_ONLY = 'kubeling.dev/default-in-new-clusters-only'
-"""Annotation in a manifest: a cluster that has run before gets the class without its default mark."""
 
 
 class Addons:
@@ -82,20 +79,15 @@ class Addons:
         stored = self._own.cached(kind, wanted)
         if stored is None and not installed:
             await self._own.ensure(kind, self._marked(kind, wanted))
-        elif stored is not None and not _contains(stored, _content(wanted)):
+        elif stored is not None and not _contains(stored, _content(wanted) | {'metadata': _notes(wanted)}):
             await self._own.reconcile(kind, wanted, _upgrade)
         return True
 
     def _marked(self, kind: Kind, wanted: Obj) -> Obj:
         """The object without its default mark, if the mark would change what the cluster's manifests mean."""
-        notes = dict(annotations_of(wanted))
         # Controllers create service accounts, and they reach no API server before it has installed its add-ons.
-        too_late = notes.pop(NEW_CLUSTERS_ONLY, None) and self._all(SERVICEACCOUNTS)
-        for mark in [key for key in notes if key.endswith(DEFAULT_MARK)]:
-            if too_late or any(annotations_of(other).get(mark) == 'true' for other in self._all(kind.resource)):
-                del notes[mark]
-        meta = {key: value for key, value in (wanted['metadata'] | {'annotations': notes}).items() if value}
-        return wanted | {'metadata': meta}
+        too_late = addons.NEW_CLUSTERS_ONLY in annotations_of(wanted) and self._all(SERVICEACCOUNTS)
+        return addons.marked(wanted, self._all(kind.resource), default=not too_late)
 
     def _all(self, resource: Resource) -> list[Obj]:
         return [entry.obj for entry in self._own.cache.resource(key_prefix(resource)).entries.values()]
@@ -103,6 +95,12 @@ class Addons:
 
 def _content(obj: Obj) -> Obj:
     return {key: value for key, value in obj.items() if key not in ('apiVersion', 'kind', 'metadata', 'status')}
+
+
+def _notes(obj: Obj) -> Obj:
+    """The labels and annotations that an upgrade writes. Which class is the default is decided only once."""
+    meta = addons.marked(obj, (), default=False)['metadata']
+    return {key: meta[key] for key in ('labels', 'annotations') if key in meta}
 
 
 def _contains(stored: object, wanted: object) -> bool:
@@ -116,3 +114,5 @@ def _upgrade(stored: Obj, wanted: Obj) -> None:
     """Give the object the manifest's content, unless a user has written to it."""
     if addons.is_untouched(stored):
         stored.update(_content(wanted))
+        for key, values in _notes(wanted).items():
+            stored['metadata'][key] = stored['metadata'].get(key, {}) | values

@@ -116,6 +116,7 @@ class ApiServices:
     async def _register_local(self) -> None:
         wanted, entries = self._wanted(), self._own.cache.resource(PREFIX).entries
         writers = {BUILT_IN_METRICS: self._own.of_additions()}
+        await writers[BUILT_IN_METRICS].adopt(KIND, {'metadata': {'name': BUILT_IN_METRICS}})
         await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, o) for name, o in wanted.items()))
         for entry in list(entries.values()):
             name, labels = entry.obj['metadata']['name'], entry.obj['metadata'].get('labels') or {}

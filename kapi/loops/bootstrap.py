@@ -75,7 +75,8 @@ class Defaults:
                 writers.get(name_of(o), own).reconcile(RBAC_KINDS[o['kind']], o, complete)
                 for o in policy.default_objects()
             )
-            self.policy_is_complete = await _attempt(*writes)
+            reader = {'metadata': {'name': policy.METRICS_READER}}
+            self.policy_is_complete = await _attempt(*writes, own.of_additions().adopt(clusterrole.KIND, reader))
 
 
 async def _attempt(*writes: Awaitable[object]) -> bool:

@@ -206,15 +206,17 @@ class ListOptions:
     bookmarks: bool = False
     initial_events: bool | None = None
     timeout_s: int | None = None
+    hides_built_ins: bool = False
 
     @property
     def version(self) -> int:
         return int(self.resource_version or 0)
 
 
-def list_options(query: Query) -> ListOptions:
+def list_options(query: Query, *, hides_built_ins: bool = False) -> ListOptions:
     """Parse a list's options. Raises InvalidObject for invalid combinations, and BadRequest for malformed numbers."""
     options = ListOptions(
+        hides_built_ins=hides_built_ins,
         label_selector=text(query, 'labelSelector'),
         field_selector=text(query, 'fieldSelector'),
         resource_version=text(query, 'resourceVersion'),

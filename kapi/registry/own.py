@@ -36,6 +36,18 @@ class OwnWrites:
         """A writer for the objects that upstream lacks. Those yield to a user's object of the same name."""
         return OwnWrites(self._registry, self.clock, addons.MANAGER)
 
+    async def adopt(self, kind: Kind, wanted: Obj) -> None:
+        """Become the manager of an object that only an API server of 0.2.0 or 0.1.0 has written."""
+
+        def rename(obj: Obj) -> None:
+            if addons.managers(obj) == {MANAGER}:
+                entries = obj['metadata']['managedFields']
+                name = {'manager': self._options.field_manager}
+                obj['metadata']['managedFields'] = [e if e.get('subresource') else e | name for e in entries]
+
+        if (stored := self.cached(kind, wanted)) is not None and addons.managers(stored) == {MANAGER}:
+            await self.change(kind, stored, rename)
+
     def cached(self, kind: Kind, obj: Obj) -> Obj | None:
         entry = self.cache.peek(self._registry.key(kind, namespace_of(obj), name_of(obj)))
         return entry.obj if entry is not None else None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from kapi import addons
 from kapi.errors import BadRequest
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind, TextOf
@@ -48,8 +49,9 @@ def select(kind: Kind, options: ListOptions) -> Selection:
         if requirement.field not in paths:
             raise BadRequest(_unsupported(kind, requirement.field))
     only = None
-    if matches := _seen(kind.conversion, _matches(labels, fields, paths)):
-        identity = id(kind), options.label_selector, options.field_selector
+    matches = _seen(kind.conversion, _matches(labels, fields, paths))
+    if matches := _without_built_ins(matches) if options.hides_built_ins else matches:
+        identity = id(kind), options.label_selector, options.field_selector, options.hides_built_ins
         only = Filter(identity, matches, *_required(kind, fields, paths))
     custom = any(r.field in kind.selectable for r in fields.requirements)
     asks = kind.conversion is not None and not kind.conversion.simple and custom
@@ -95,6 +97,10 @@ def _seen(conversion: Conversion | None, matches: Matches | None) -> Matches | N
         return matches
     seen = conversion.seen
     return lambda entry: matches(seen(entry) or entry)
+
+
+def _without_built_ins(matches: Matches | None) -> Matches:
+    return lambda entry: (matches is None or matches(entry)) and not addons.is_untouched(entry.glance())
 
 
 def _matches(labels: LabelSelector, fields: FieldSelector, paths: Mapping[str, str | TextOf]) -> Matches | None:

@@ -19,7 +19,7 @@ import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
 from kapi.errors import AlreadyExists, Conflict, Forbidden, InvalidObject, NotFound
-from kapi.registry import deletion, metadata
+from kapi.registry import builtins, deletion, metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.encoding import encoded, unless_same, unstored
 from kapi.registry.kind import Kind
@@ -256,6 +256,7 @@ class Registry:
         strategy = kind.strategy
         write.rules.default(kind, new, old)
         self.ownership.record(kind, new, old, write, sent)
+        rules = builtins.rules_for(new, old, write)
         metadata.drop_repeated_owners(new, write.warnings)
         attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)
         if not write.admitted and self.admission.mutates(attributes):
@@ -266,7 +267,7 @@ class Registry:
         broken = list(metadata.validate_change(kind, new, old))
         if write.subresource:
             strategy.stamp_status(new, old, self.env.clock.wall)
-        errors = write.in_view(write.rules.check(kind, new, old), new, old)
+        errors = write.in_view(rules.check(kind, new, old), new, old)
         broken += (
             await self._off_loop(errors) if not write.subresource and strategy.is_slow_to_validate(new) else errors
         )

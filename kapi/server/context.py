@@ -60,6 +60,8 @@ class Context:
     """The past time that the answer shows."""
     remote: Remote | None = None
     """The aggregated API server that serves the path."""
+    hides_built_ins: bool = False
+    """Whether the client is to see no untouched built-in object (`kapi.server.helm`)."""
     form: Form = PLAIN
     kind: Kind | None = None
     rules: Rules = WHOLE

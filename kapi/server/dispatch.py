@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from kapi import addons
 from kapi.errors import BadRequest, MethodNotAllowed, NotFound
 from kapi.registry.kind import Kind
+from kapi.server import helm
 from kapi.server.context import Context, Handler
 from kapi.server.discovery import unknown_path
 from kapi.server.handlers import history
@@ -23,6 +25,8 @@ async def dispatch(ctx: Context) -> None:
     """
     info, server = ctx.info, ctx.server
     server.custom.sync()
+    if ctx.user_agent.startswith(helm.AGENT):
+        ctx.hides_built_ins = server.helm.hides(ctx.raw.protocol.peername, info)
     past = 'asOf' in info.query and info.subresource != 'proxy'
     if ctx.remote is not None:
         if past and not info.subresource:
@@ -55,7 +59,17 @@ async def dispatch(ctx: Context) -> None:
     handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)
     if info.name and (unsafe := path_segment(info.name)):
         raise BadRequest(f'Name parameter invalid: "{info.name}": {";".join(unsafe)}')
+    if ctx.hides_built_ins and info.verb in {'get', 'delete'}:
+        await _hide(ctx, kind)
     ctx.reply = await (history.as_of if past else handler)(ctx, kind)
+
+
+async def _hide(ctx: Context, kind: Kind) -> None:
+    """Raise NotFound if the request names an untouched built-in object."""
+    await ctx.server.cache.fresh()
+    entry = ctx.server.cache.peek(ctx.server.registry.key(kind, ctx.info.namespace, ctx.info.name))
+    if entry is not None and addons.is_untouched(entry.glance()):
+        raise NotFound.of(kind.resource, ctx.info.name)
 
 
 def _unsupported(kind: Kind, verb: str) -> MethodNotAllowed:

@@ -8,7 +8,7 @@ from typing import Any
 
 from aiohttp import web
 
-from kapi import addons, kinds, requestinfo
+from kapi import kinds, requestinfo
 from kapi.admission import plugins
 from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
@@ -48,6 +48,7 @@ from kapi.registry.store import Registry
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
+from kapi.server.helm import HelmClients
 from kapi.server.kubelet import Kubelets
 from kapi.server.metrics import Metrics, StateCollector
 from kapi.server.openapi import OpenApi
@@ -122,8 +123,8 @@ class ApiServer(Services):
         self.figures = Figures(self.kubelets.summary, env.clock)
         self.trends = Trends(self.figures, self.cache, env.clock)
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
-        chosen = [name for name in addons.names() if config.addons and name not in config.disable_addons]
-        self._addons = Addons(self.own.of_additions(), self.catalog, self.custom, chosen)
+        self.helm = HelmClients()
+        self._addons = Addons(self.own.of_additions(), self.catalog, self.custom, config.chosen_addons)
         self.aggregator = Aggregator(self.cache, self.transport)
         self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)
         self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator, subresources_of)
@@ -172,7 +173,7 @@ class ApiServer(Services):
 
     def background(self) -> dict[str, Callable[[], Coroutine[Any, Any, object]]]:
         """The control loops, by name. Each is restarted when it fails."""
-        injects = self.config.addons and 'faults' not in self.config.disable_addons
+        injects = 'faults' in self.config.chosen_addons
         return {
             **({'fault rules': FaultRules(self.own, self.custom, self.faults).run} if injects else {}),
             **({'history': self.history.recorder.run} if self.history.enabled else {}),

@@ -24,6 +24,7 @@ from kapi.history.service import History
 from kapi.registry.catalog import Catalog
 from kapi.registry.store import Registry
 from kapi.server.discovery import Discovery
+from kapi.server.helm import HelmClients
 from kapi.server.kubelet import Kubelets
 from kapi.server.metrics import Metrics
 from kapi.server.openapi import OpenApi
@@ -53,6 +54,7 @@ class Services:
     registry: Registry
     custom: Registrar
     history: History
+    helm: HelmClients
 
     # access
     authentication: Authentication

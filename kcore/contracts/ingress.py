@@ -19,6 +19,11 @@ GATEWAYCLASSES = Resource(GROUP, 'v1', 'gatewayclasses', 'GatewayClass', namespa
 GATEWAYS = Resource(GROUP, 'v1', 'gateways', 'Gateway', optional=True)
 HTTPROUTES = Resource(GROUP, 'v1', 'httproutes', 'HTTPRoute', optional=True)
 GRPCROUTES = Resource(GROUP, 'v1', 'grpcroutes', 'GRPCRoute', optional=True)
+STREAMROUTES = tuple(
+    Resource(GROUP, 'v1', f'{p.lower()}routes', f'{p}Route', optional=True) for p in ('TCP', 'TLS', 'UDP')
+)
+LISTENERSETS = Resource(GROUP, 'v1', 'listenersets', 'ListenerSet', optional=True)
+BACKENDTLSPOLICIES = Resource(GROUP, 'v1', 'backendtlspolicies', 'BackendTLSPolicy', optional=True)
 REFERENCEGRANTS = Resource(GROUP, 'v1beta1', 'referencegrants', 'ReferenceGrant', optional=True)
 EXTERNAL_NAMES_ANNOTATION = 'kubeling.dev/ingress-external-names'
 """With the value `true` on a Namespace, its ExternalName Services may be backends."""

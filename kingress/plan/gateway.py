@@ -63,6 +63,8 @@ class Listener:
             self._selector = from_label_selector(get_path(spec, 'allowedRoutes.namespaces.selector'))
         except SelectorError as e:
             raise Unusable('UnsupportedValue', f'allowedRoutes.namespaces.selector: {e}') from None
+        if get_path(spec, 'tls.options'):
+            self.accepted = Verdict(message='tls.options are not supported, and are ignored')
         if 'tls' in spec and not self.tls:
             raise Unusable('UnsupportedValue', 'tls needs the protocol HTTPS')
         if self.tls and (get_path(self._gateway, 'spec.tls.frontend') or get_path(spec, 'tls.frontendValidation')):
@@ -188,6 +190,10 @@ class Gateway:
             await self._serve(frontend) if frontend else Verdict(False, 'Invalid', 'the Gateway is not accepted')
         )
         verdicts = {'Accepted': self._accepted(), 'Programmed': programmed}
+        if get_path(obj, 'spec.tls.backend.clientCertificateRef'):
+            verdicts['ResolvedRefs'] = Verdict(
+                False, 'InvalidClientCertificateRef', 'spec.tls.backend is not supported'
+            )
         status = {
             'conditions': conditions(obj, status_of(obj).get('conditions'), verdicts, self._plan.now),
             'listeners': [listener.status(programmed) for listener in self.listeners],

@@ -6,7 +6,7 @@ import asyncio
 import base64
 import re
 import ssl
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -18,7 +18,7 @@ from typing import Literal, NamedTuple
 from kclient.informer import Store
 from kcore.contracts.balancer import entries_of
 from kcore.contracts.clusterdns import DOMAIN
-from kcore.contracts.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
+from kcore.contracts.ingress import BACKENDTLSPOLICIES, EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
 from kcore.contracts.machines import ROLE_LABEL
 from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace_of, spec_of, status_of, uid_of
@@ -99,6 +99,17 @@ class Plan:
         machines = [machine_of(node) for node in self.stores[NODES].list()]
         servers = {address for is_server, addresses in machines if is_server for address in addresses}
         return {address for _, addresses in machines for address in addresses} - servers if servers else set()
+
+    @cached_property
+    def tls_policies(self) -> dict[tuple[str, str | None], list[Obj]]:
+        """The BackendTLSPolicies, by the key of a Service and the name of its port. None stands for all ports."""
+        found = defaultdict(list)
+        for policy in self.oldest_first(BACKENDTLSPOLICIES):
+            with self.alone(policy):
+                for ref in policy['spec']['targetRefs']:
+                    if (ref['group'], ref['kind']) == ('', 'Service'):
+                        found[f'{namespace_of(policy)}/{ref["name"]}', ref.get('sectionName')].append(policy)
+        return dict(found)
 
     def entries(self, service: Obj) -> list[Obj]:
         """The load balancer addresses at which a proxy can listen."""

@@ -10,9 +10,10 @@ from typing import NamedTuple
 from urllib.parse import unquote_to_bytes
 
 from kcore.contracts.ingress import Verdict
-from kcore.meta.objects import Obj, get_path, spec_of
+from kcore.meta.objects import Obj, get_path, key_of, spec_of
 from kcore.meta.times import parse_duration
 from kingress.plan.model import Plan, Unusable
+from kingress.plan.unsupported import NO_POLICIES
 from kingress.routing import filters
 from kingress.routing.messages import Filter, Message, Request
 from kingress.routing.paths import decoded
@@ -45,6 +46,8 @@ class Rules:
         self.invalid: dict[int, str] = {}
         """Why rules are invalid, by their index."""
         self.all_invalid = False
+        self.policies: set[str] = set()
+        """The keys of the BackendTLSPolicies that close a backend."""
         self._invalid_rule = Rule((self._failing('the rule is invalid'),))
         self._mistakes: list[object] = []
         """The errors found in the rule that is being built."""
@@ -189,6 +192,10 @@ class Rules:
             if 'port' not in ref:
                 raise Unusable('BackendNotFound', f'backendRef {ref["name"]} needs a port')
             found = self._plan.backend(key, ref['port'], alias=False)  # an alias would avoid ReferenceGrants
+            policies = self._plan.tls_policies
+            if closing := policies.get((key, found.port), []) + policies.get((key, None), []):
+                self.policies.update(map(key_of, closing))
+                raise Unusable('UnsupportedProtocol', f'BackendTLSPolicy {key_of(closing[0])}: {NO_POLICIES}')
         except Unusable as e:
             self.resolved = e.verdict
             return None

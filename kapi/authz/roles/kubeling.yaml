@@ -34,9 +34,11 @@ kubeling:ingress:
     - {verbs: [list, watch], apiGroups: [networking.k8s.io], resources: [ingressclasses, ingresses]}
     - {verbs: [update], apiGroups: [networking.k8s.io], resources: [ingresses/status]}
     - {verbs: [list, watch], apiGroups: [gateway.networking.k8s.io], resources:
-       [gatewayclasses, gateways, grpcroutes, httproutes, referencegrants]}
+       [backendtlspolicies, gatewayclasses, gateways, grpcroutes, httproutes, listenersets, referencegrants, tcproutes,
+        tlsroutes, udproutes]}
     - {verbs: [update], apiGroups: [gateway.networking.k8s.io], resources:
-       [gateways/finalizers, gateways/status, grpcroutes/status, httproutes/status]}
+       [backendtlspolicies/status, gateways/finalizers, gateways/status, grpcroutes/status, httproutes/status,
+        listenersets/status, tcproutes/status, tlsroutes/status, udproutes/status]}
     - {verbs: [create, patch], apiGroups: [''], resources: [events]}
     - {verbs: [create], apiGroups: [coordination.k8s.io], resources: [leases]}
     - {verbs: [get, update], apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [kubeling-ingress]}

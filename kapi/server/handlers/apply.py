@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kapi import addons
 from kapi.authz.union import Attributes, forbidden
 from kapi.errors import AlreadyExists, BadRequest, Conflict, NotFound
 from kapi.registry.alias import stored_kind, to_served, to_stored
@@ -11,6 +12,7 @@ from kapi.registry.options import WriteOptions, write_options
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import conform
+from kapi.server.handlers.builtins import in_place_of
 from kapi.server.handlers.get import namespace_of
 from kapi.server.negotiation import YAML
 from kapi.server.respond import entry_reply
@@ -32,6 +34,8 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
     registry, namespace, name = ctx.server.registry, namespace_of(ctx, kind), ctx.info.name
 
     async def transform(old: Obj | None) -> Obj:
+        if old is not None and ctx.hides_built_ins and addons.is_untouched(old):
+            return in_place_of(old, await transform(None))
         merged = registry.ownership.apply(kind, old and to_served(kind, old), config, write)
         return to_stored(kind, decoded(ctx, kind, merged))
 

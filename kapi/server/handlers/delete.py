@@ -15,6 +15,7 @@ from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, l
 from kapi.registry.write import Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
+from kapi.server.handlers import builtins
 from kapi.server.handlers.get import namespace_of
 from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
@@ -37,7 +38,7 @@ async def delete(ctx: Context, kind: Kind) -> Reply:
     options = await read_options(ctx)
     namespace = namespace_of(ctx, kind)
     write = _write(ctx, kind, options)
-    entry, gone = await ctx.server.registry.delete(stored_kind(kind), namespace, ctx.info.name, options, write)
+    entry, gone = await builtins.delete(ctx, stored_kind(kind), (namespace, ctx.info.name), options, write)
     if gone and not kind.strategy.returns_deleted_object:
         return Reply(orjson.dumps(_success(kind, entry.obj)))
     return entry_reply(ctx, kind, entry, 202 if options.reports_waiting and not gone else 200)
@@ -72,5 +73,5 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     for entry in listed.entries:
         meta = entry.obj['metadata']
         with suppress(NotFound):  # another client deleted it first
-            await ctx.server.registry.delete(stored_kind(kind), meta.get('namespace', ''), meta['name'], options, write)
+            await builtins.delete(ctx, stored_kind(kind), (meta.get('namespace', ''), meta['name']), options, write)
     return await list_reply(ctx, kind, listed)

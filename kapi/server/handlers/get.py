@@ -27,6 +27,6 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 
 
 async def list_(ctx: Context, kind: Kind) -> Reply:
-    options = list_options(ctx.info.query)
+    options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), options)
     return await list_reply(ctx, kind, listed)

@@ -26,7 +26,7 @@ from kapi.registry.listing import scope_of, settle
 from kapi.registry.options import ListOptions, list_options, text
 from kapi.registry.selection import Selection, select
 from kapi.schemas import protoencode
-from kapi.server import audit, websockets
+from kapi.server import audit, helm, websockets
 from kapi.server.context import Context
 from kapi.server.handlers.get import namespace_of
 from kapi.server.http2 import when_left
@@ -48,8 +48,8 @@ SEAT_S_MAX = 15.0
 """A watch loses its flow-control seat if its client takes longer than this to read the initial events."""
 INITIAL_END = 'k8s.io/initial-events-end'
 WATCH_LIST = 'Kubernetes 1.33 refuses sendInitialEvents by default; 1.34 accepts it'
-GO_CLIENT = ') kubernetes/'
-"""The mark of client-go's User-Agent. That client falls back to a list when it is refused, and so needs no warning."""
+GO_CLIENTS = (') kubernetes/', helm.AGENT)
+"""Marks in the User-Agent of client-go. That client falls back to a list when it is refused, and needs no warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,8 +96,8 @@ def view_of(ctx: Context, kind: Kind) -> View:
 
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
-    options = list_options(ctx.info.query)
-    if options.initial_events is not None and GO_CLIENT not in ctx.user_agent:
+    options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins)
+    if options.initial_events is not None and not any(mark in ctx.user_agent for mark in GO_CLIENTS):
         ctx.warnings.append(WATCH_LIST)
     selection = select(kind, options)
     view = view_of(ctx, kind)

@@ -7,10 +7,11 @@ from collections.abc import Iterable
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
+from kcore.contracts.addons import MANAGER
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, spec_of
 
 KEY = f'{NAMESPACE}/{SERVICE}'
 
@@ -30,12 +31,14 @@ def name_server(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 async def reconcile(c: Ctx, key: str) -> Result | None:
     if not c.config.cluster_dns:
         return None
+    if spec_of(c.get(SERVICES, key) or {}).get('selector'):
+        return None  # pods have taken the place of the agents' name servers
     nodes = c.list(NODES)
     c.pace(key, len(nodes))
     wanted = subsets(nodes)
     try:
         if c.get(SERVICES, key) is None and wanted:
-            await c.client.create(SERVICES, service(c.config.cluster_dns))
+            await c.client.create(SERVICES, service(c.config.cluster_dns), field_manager=MANAGER)
         held = c.get(ENDPOINTS, key)
         if held is None and wanted:
             meta = {'name': SERVICE, 'namespace': NAMESPACE, 'labels': LABELS}

@@ -1,0 +1,63 @@
+"""The rules of the two updates that exchange a built-in object: for a user's own, and back.
+
+Neither removes the object. So the custom resources of a definition stay, and are served all the time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime
+
+from kapi import addons
+from kapi.registry import metadata
+from kapi.registry.kind import Kind
+from kapi.registry.normal import normalise
+from kapi.registry.strategy import Invalid
+from kapi.registry.write import WHOLE, Rules, Write
+from kcore.meta.objects import Obj, annotations_of, spec_of
+
+OF_MANIFESTS = ('kubectl.kubernetes.io/last-applied-configuration', 'meta.helm.sh/release-name', addons.REPLACES)
+"""Annotations which show that a write brings a whole manifest, and is no edit."""
+CLASSES = frozenset({
+    'csidrivers.storage.k8s.io', 'gatewayclasses.gateway.networking.k8s.io', 'ingressclasses.networking.k8s.io',
+    'storageclasses.storage.k8s.io',
+})  # fmt: skip
+"""The resources whose immutable fields may differ between a built-in object and its replacement."""
+
+
+@dataclass(frozen=True, slots=True)
+class Exchange(Rules):
+    identity: tuple[str, datetime] | None = None
+    """A new uid and time of creation, by which a client sees that its deletion has ended."""
+
+    def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
+        return WHOLE.shape(kind, new, old)
+
+    def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
+        if self.identity:
+            metadata.stamp_new(new, *self.identity)
+        if kind.resource.qualified in CLASSES:
+            normalise(kind, new, old)
+            if kind.strategy.generation:
+                metadata.bump_generation(new, old)
+            return kind.strategy.validate(new, None)
+        if kind.resource.qualified == 'customresourcedefinitions.apiextensions.k8s.io':
+            # Objects that are stored in a version which the definition lacks are served under the new versions' names.
+            names, status = [v.get('name') for v in spec_of(new).get('versions') or ()], new['status']
+            new['status'] = status | {'storedVersions': [v for v in status['storedVersions'] if v in names]}
+        return WHOLE.check(kind, new, old)
+
+
+def rules_for(new: Obj, old: Obj, write: Write) -> Rules:
+    """The rules of an update. If it replaces a built-in object, or has one's replacement as `old`, it marks `new`."""
+    if write.rules is not WHOLE:
+        return write.rules
+    notes, before = annotations_of(new), annotations_of(old)
+    if mark := before.get(addons.REPLACES):
+        new['metadata']['annotations'] = {**notes, addons.REPLACES: mark}
+    elif addons.is_built_in(old) and (write.operation == 'Apply' or any(key in notes for key in OF_MANIFESTS)):
+        was_default = any(key.endswith(addons.DEFAULT_MARK) and value == 'true' for key, value in before.items())
+        new['metadata']['annotations'] = {**notes, addons.REPLACES: 'default' if was_default else 'true'}
+        return Exchange()
+    return WHOLE

@@ -1,0 +1,109 @@
+"""A create that meets a built-in object replaces it, and the deletion of a replacement brings it back."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from kapi import addons
+from kapi.authn.user import SYSTEM
+from kapi.authz import policy
+from kapi.authz.union import Attributes
+from kapi.errors import AlreadyExists, Conflict
+from kapi.registry.builtins import Exchange
+from kapi.registry.catalog import key_prefix
+from kapi.registry.kind import Kind
+from kapi.registry.metadata import place, wipe
+from kapi.registry.options import DeleteOptions, WriteOptions
+from kapi.registry.store import served
+from kapi.registry.write import Write
+from kapi.server.context import Context
+from kapi.storage.codec import clone, encode
+from kapi.storage.entries import Entry
+from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, uid_of
+
+
+async def yields(ctx: Context, kind: Kind, namespace: str, name: str) -> bool:
+    """Whether an untouched built-in object has this name, and the user may update it."""
+    r, registry = kind.resource, ctx.server.registry
+    stored = registry.cache.peek(registry.key(kind, namespace, name))
+    if stored is None or not addons.is_untouched(stored.glance()):
+        return False
+    question = Attributes(ctx.user, 'update', r.group, r.version, r.plural, '', namespace, name)
+    return (await ctx.server.authz.decide(question)).verdict == 'allow'
+
+
+async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
+    """Overwrite a built-in object with a new one. Raises AlreadyExists if a user has changed it meanwhile."""
+    wipe(place(kind, obj, namespace), dry_run=write.options.dry_run)
+    _record(ctx, kind, obj, write)
+    obj['metadata']['annotations'] = {**annotations_of(obj), addons.REPLACES: 'true'}
+
+    async def transform(old: Obj) -> Obj:
+        if not addons.is_untouched(old):
+            raise AlreadyExists.of(kind.resource, name_of(obj))
+        return in_place_of(old, obj)
+
+    entry = await ctx.server.registry.update(kind, namespace, name_of(obj), transform, write)
+    return Entry(entry.key, encode(served(entry)), 0) if write.options.dry_run else entry
+
+
+async def delete(
+    ctx: Context, kind: Kind, where: tuple[str, str], options: DeleteOptions, write: Write
+) -> tuple[Entry, bool]:
+    """Like `Registry.delete`, but a replacement becomes the built-in object again. where: namespace and name."""
+    registry = ctx.server.registry
+    stored = registry.cache.peek(registry.key(kind, *where)) if where[0] in addons.NAMESPACES else None
+    wanted = None if stored is None else _replaced_by(ctx, kind, stored.glance())
+    if wanted is None:
+        return await registry.delete(kind, *where, options, write)
+    trial = replace(write, options=WriteOptions(dry_run=True))
+    entry, _ = await registry.delete(kind, *where, replace(options, dry_run=True), trial)
+    kept = '; its custom resources are kept' if kind.resource.kind == 'CustomResourceDefinition' else ''
+    ctx.warnings.append(f'the built-in {kind.resource.kind} {where[1]} takes the place of the deleted one{kept}')
+    if not options.dry_run:
+        await _restore(ctx, kind, wanted, uid_of(entry.obj))
+    return entry, True
+
+
+def in_place_of(old: Obj, obj: Obj) -> Obj:
+    """A copy of a new object that can be written as an update of `old`."""
+    new = clone(obj)
+    new['metadata'] |= {'uid': uid_of(old), 'resourceVersion': old['metadata']['resourceVersion']}
+    return new
+
+
+def _record(ctx: Context, kind: Kind, obj: Obj, write: Write) -> None:
+    """Make the writer the only manager of the object, as a create does."""
+    obj.pop('status', None)
+    kind.strategy.default(obj)
+    ctx.server.registry.ownership.record(kind, obj, None, write)
+    write.recorded = write.replaces = True
+
+
+def _replaced_by(ctx: Context, kind: Kind, stored: Obj) -> Obj | None:
+    """The built-in object that `stored` has replaced. None also for those that a control loop creates again."""
+    mark = annotations_of(stored).get(addons.REPLACES)
+    if not mark:
+        return None
+    known = [obj for name in ctx.server.config.chosen_addons for obj in addons.objects(name)]
+    known += [obj for obj in policy.default_objects() if name_of(obj) == policy.METRICS_READER]
+    found = next((obj for obj in known if (obj['kind'], key_of(obj)) == (stored['kind'], key_of(stored))), None)
+    if found is None:
+        return None
+    entries = ctx.server.cache.resource(key_prefix(kind.resource)).entries.values()
+    others = (entry.obj for entry in entries if name_of(entry.obj) != name_of(stored))
+    return addons.marked(found, others, default=mark == 'default') | {'apiVersion': kind.resource.api_version}
+
+
+async def _restore(ctx: Context, kind: Kind, wanted: Obj, uid: str) -> None:
+    env, wanted = ctx.server.env, clone(wanted)
+    rules = Exchange((env.new_uid(), env.clock.wall()))
+    write = Write(SYSTEM, WriteOptions(field_manager=addons.MANAGER), rules=rules, admitted=True)
+    _record(ctx, kind, wanted, write)
+
+    async def transform(old: Obj) -> Obj:
+        if uid_of(old) != uid:
+            raise Conflict.of(kind.resource, name_of(old), 'another request has deleted the object')
+        return in_place_of(old, wanted)
+
+    await ctx.server.registry.update(kind, namespace_of(wanted), name_of(wanted), transform, write)
