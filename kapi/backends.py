@@ -1,8 +1,8 @@
 """How to reach a server that an object names: by URL, by Service, trusting a CA bundle.
 
 A Service is resolved to a ready address of its EndpointSlices (or Endpoints), because the API server is no pod and
-needs no virtual address; the certificate is checked against the Service's name. A pod's port that the machine does not
-serve is reached through the pod's node agent.
+needs no virtual address; the certificate is checked against the Service's name. Private addresses, and a pod's port
+that the machine does not serve, are reached through a node agent.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from kapi.storage.cache import Cache
+from kcore.contracts.private import PrivateRanges
 from kcore.contracts.simulation import is_simulated_address
 from kcore.env import Env
 from kcore.env.net import Network
@@ -159,13 +160,15 @@ class Resolver:
 class Transport:
     """Sends requests to webhooks and aggregated servers. The connection pools open at the first use."""
 
-    def __init__(self, cache: Cache, env: Env, pods: Network, client_cert: tuple[str, str] | None = None) -> None:
-        """`pods` is a network that reaches the host `POD.NAMESPACE` through its node agent.
+    def __init__(
+        self, cache: Cache, env: Env, pods: Network, private: PrivateRanges, client_cert: tuple[str, str] | None = None
+    ) -> None:
+        """`pods` is a network that reaches the host `POD.NAMESPACE` and the `private` addresses through node agents.
 
         `client_cert` names the certificate and key files that identify this server to aggregated servers.
         """
         self._resolver = Resolver(cache, env.rng)
-        self._disk = env.disk
+        self._disk, self._private = env.disk, private
         self._client_cert = client_cert
         self._pool = http.Pool(env, CONNECTIONS_MAX)
         self._pods = http.Pool(replace(env, net=pods), CONNECTIONS_MAX)
@@ -177,11 +180,14 @@ class Transport:
 
     def _route(self, backend: Backend) -> tuple[http.Pool, str]:
         if backend.url:
-            return self._pool, backend.url
+            return self._pool_for(urlsplit(backend.url).hostname or ''), backend.url
         host, port, pod = self._resolver.address(backend.namespace, backend.service, backend.port)
-        if pod and not is_served(port):
+        if pod and (host in self._private or not is_served(port)):
             return self._pods, f'https://{pod}.{backend.namespace}:{port}'
-        return self._pool, f'https://[{host}]:{port}' if ':' in host else f'https://{host}:{port}'
+        return self._pool_for(host), f'https://[{host}]:{port}' if ':' in host else f'https://{host}:{port}'
+
+    def _pool_for(self, host: str) -> http.Pool:
+        return self._pods if host in self._private else self._pool
 
     def request(self, backend: Backend, method: str, path: str, **options: Any) -> Any:
         """An aiohttp request context. Raises EndpointUnknown; ssl.SSLError for a bad CA bundle."""

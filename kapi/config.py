@@ -10,7 +10,7 @@ from pydantic import Field, field_validator, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kapi import addons as manifests
-from kcore.config import Address, Config
+from kcore.config import Address, Config, Networks
 from kcore.contracts.programs import MachinePrograms
 
 OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
@@ -38,6 +38,7 @@ class ApiConfig(Config):
     proxy_client_key_file: Path | None = Field(None, description='Key of --proxy-client-cert-file.')
     kubelet_ca: Path | None = Field(None, description='CA of the node agents; default: --client-ca.')
     service_cidr: str = Field('127.96.0.0/16', description='Addresses for Services; the first is the API itself.')
+    private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     node_port_min: int = Field(30000, ge=1, le=65535, description='First port for NodePort Services.')
     node_port_max: int = Field(32767, ge=1, le=65535, description='Last port for NodePort Services.')
     service_account_issuer: str = Field(

@@ -11,7 +11,7 @@ from pydantic import AfterValidator, Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kclient.election import Timing
-from kcore.config import Address, Config, IpAddress
+from kcore.config import Address, Config, IpAddress, Networks
 
 
 def _identity(value: str) -> str:
@@ -40,6 +40,7 @@ class ControlConfig(Config):
     identity: Annotated[str, AfterValidator(_identity)] = Field(description='Unique name in leader election.')
     http: Address | None = Field(None, description='HOST:PORT for /healthz, /metrics and /debug.')
     cluster_cidr: Annotated[str, AfterValidator(_cidr)] = Field('127.64.0.0/16', description='Address range for pods.')
+    private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     cluster_dns: IpAddress = Field('', description='Address of the Service kube-system/kube-dns; empty: there is none.')
     load_balancer_cidr: Annotated[str, AfterValidator(_cidr)] = Field(
         '127.192.0.0/16', description='Addresses of load balancers, unless ConfigMap kube-system/load-balancer has any.'

@@ -91,6 +91,7 @@ class Proxies:
         command = [
             sys.executable, '-m', 'kingress', '--kubeconfig', str(config.ingress_kubeconfig.absolute()),
             '--identity', f'{config.identity}-{number}', '--log-level', config.log_level, '--supervised',
+            '--private-ranges', ','.join(config.private_ranges),
         ]  # fmt: skip
         ours, theirs = socket.socketpair()
         with ours, theirs:

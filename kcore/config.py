@@ -37,6 +37,14 @@ Address = Annotated[str, AfterValidator(_address)]
 """`HOST:PORT`; port 0 picks a free one where the process listens."""
 
 
+def _network(value: str) -> str:
+    return str(ipaddress.IPv4Network(value))
+
+
+Networks = tuple[Annotated[str, AfterValidator(_network)], ...]
+"""IPv4 networks in CIDR notation."""
+
+
 def _ip(value: str) -> str:
     try:
         return str(ipaddress.IPv4Address(value)) if value else ''

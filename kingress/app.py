@@ -26,7 +26,7 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises ConfigError."""
     connections_max = min(CONNECTIONS_MAX, (descriptors() - SPARE_DESCRIPTORS) // 2)
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-ingress/{config.identity}') as client:
-        with closing(Dialer(env, client.config.servers)) as dialer:
+        with closing(Dialer(env, client.config.servers, config.private_ranges)) as dialer:
             await dialer.prepare()
             controller = Controller(client, config.identity, dialer.dial, connections_max)
             try:

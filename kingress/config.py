@@ -7,7 +7,7 @@ from pathlib import Path
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from kcore.config import Config
+from kcore.config import Config, Networks
 
 
 class IngressConfig(Config):
@@ -17,4 +17,5 @@ class IngressConfig(Config):
 
     kubeconfig: Path = Field(description='Kubeconfig with the ClusterRole kubeling:ingress.')
     identity: str = Field(min_length=1, description='Unique name in the election of the process that writes statuses.')
+    private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     supervised: bool = Field(False, description='Standard input is a socket: echo it, and shut down when it closes.')

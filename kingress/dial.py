@@ -11,6 +11,7 @@ from ipaddress import IPv4Address
 import structlog
 
 from kcore.contracts.balancer import INGRESS_CLIENT
+from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
@@ -43,7 +44,8 @@ async def from_host(host: str, port: int) -> socket.socket:
 
 
 class Dialer:
-    def __init__(self, env: Env, servers: Sequence[str]) -> None:
+    def __init__(self, env: Env, servers: Sequence[str], private: Sequence[str] = ()) -> None:
+        self._private = PrivateRanges(private)
         self._networks = PodNetworks(env, short_hash(min(servers)), userns.available())
         self._lowest_port = 0
 
@@ -56,7 +58,7 @@ class Dialer:
 
     async def dial(self, host: str, port: int) -> socket.socket:
         """Connect to a backend. Raises OSError."""
-        if not self._networks.has(host):
+        if not (self._networks.has(host) or host in self._private):
             try:
                 return await from_host(host, port)
             except ConnectionRefusedError:

@@ -13,6 +13,7 @@ from yarl import URL
 from kapi.config import ApiConfig
 from kapi.errors import BadRequest, InternalError
 from kapi.usage.figures import Unreachable
+from kcore.contracts.private import machine_address
 from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
 from kcore.logql.model import AGENT_PATH, SEARCH_S, Search
@@ -106,6 +107,8 @@ def url_of(node: Obj) -> str:
     status = status_of(node)
     port = (((status.get('daemonEndpoints') or {}).get('kubeletEndpoint')) or {}).get('Port') or KUBELET_PORT
     addresses = {a['type']: a['address'] for a in status.get('addresses') or ()}
+    if address := machine_address(node):
+        addresses['InternalIP'] = address
     for kind in ('InternalIP', 'Hostname', 'ExternalIP'):
         if kind in addresses:
             host = f'[{addresses[kind]}]' if ':' in addresses[kind] else addresses[kind]

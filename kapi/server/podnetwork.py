@@ -2,13 +2,15 @@
 
 All of 127.0.0.0/8 is this machine. If the API server dialled a pod's address at a port where the pod does not listen, a
 program of the machine on 0.0.0.0 would answer, and take the caller for localhost. The agent dials inside the pod's
-network. It also reaches the ports below 1024, which an ordinary user cannot serve on the machine's side.
+network. It also reaches the ports below 1024, which an ordinary user cannot serve on the machine's side, and
+the private ranges of `--pod-network private`, which the machine does not reach at all.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ssl
+from ipaddress import IPv4Address, ip_network
 from typing import Any
 
 import aiohttp
@@ -18,18 +20,20 @@ from yarl import URL
 from kapi.errors import ApiError
 from kapi.server.kubelet import Kubelets, url_of
 from kapi.storage.cache import Cache
+from kcore.contracts.private import MACHINE_ANNOTATION, PrivateRanges
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
-from kcore.meta.objects import spec_of
+from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
 from kcore.network import upgrade
 from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
 
 REFUSAL_BYTES_MAX = 4096
+_NODES = '/registry/nodes/'
 
 
 class PodNetwork(RealNetwork):
-    def __init__(self, net: Network, agent: upgrade.Address, namespace: str, pod: str, scheme: str) -> None:
-        """With the `scheme` https, the agent speaks TLS to the pod."""
-        self._net, self._agent, self._path = net, agent, f'/connect/{namespace}/{pod}/{scheme}'
+    def __init__(self, net: Network, agent: upgrade.Address, target: str, scheme: str) -> None:
+        """target: `NAMESPACE/POD`, or a private address. With the `scheme` https, the agent speaks TLS to it."""
+        self._net, self._agent, self._path = net, agent, f'/connect/{target}/{scheme}'
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
@@ -58,27 +62,45 @@ class PodNetwork(RealNetwork):
 
 
 class NamedPods(RealNetwork):
-    """A network that reaches the host `POD.NAMESPACE`, for HTTPS requests.
+    """A network that reaches the host `POD.NAMESPACE` and private addresses, for HTTPS requests.
 
     The agent passes the bytes on, so TLS ends in this process.
     """
 
-    def __init__(self, net: Network, cache: Cache, kubelets: Kubelets) -> None:
-        self._net, self._cache, self._kubelets = net, cache, kubelets
+    def __init__(self, net: Network, cache: Cache, kubelets: Kubelets, private: PrivateRanges) -> None:
+        self._net, self._cache, self._kubelets, self.private = net, cache, kubelets, private
 
     async def dial(self, host: str, port: int) -> upgrade.Duplex:
-        """Open a connection to a port of the pod that `host` names. Raises OSError."""
+        """Open a connection to a port of the host. Raises OSError."""
+        return await self.network_of(host, 'http').dial(port)
+
+    def network_of(self, host: str, scheme: str) -> PodNetwork:
+        """The way to a host, through the agent that is nearest to it. Raises OSError."""
+        if host in self.private:
+            return self._through(self._node_for(IPv4Address(host)), host, scheme)
         name, _, namespace = host.rpartition('.')
         pod = self._cache.peek(f'/registry/pods/{namespace}/{name}')
-        node = self._cache.peek(f'/registry/nodes/{spec_of(pod.obj).get("nodeName")}') if pod else None
+        node = self._cache.peek(f'{_NODES}{spec_of(pod.obj).get("nodeName")}') if pod else None
         if node is None:
             raise OSError('the pod is on no node')
+        return self._through(node.obj, f'{namespace}/{name}', scheme)
+
+    def _node_for(self, address: IPv4Address) -> Obj:
+        """The node whose podCIDR has the address, and for the address of a Service any that is ready."""
+        nodes = (entry.obj for entry in self._cache.resource(_NODES).select(_NODES))
+        private = [node for node in nodes if MACHINE_ANNOTATION in annotations_of(node) and 'podCIDR' in spec_of(node)]
+        own = [node for node in private if address in ip_network(node['spec']['podCIDR'], strict=False)]
+        for node in own or (node for node in private if condition_is(node, 'Ready')):
+            return node
+        raise OSError('no node is ready')
+
+    def _through(self, node: Obj, target: str, scheme: str) -> PodNetwork:
         try:
-            url = URL(url_of(node.obj))
+            url = URL(url_of(node))
         except ApiError as e:
             raise OSError(str(e)) from e
         agent = upgrade.Address(url.host or '', url.port or 0, self._kubelets.tls)
-        return await PodNetwork(self._net, agent, namespace, name, 'http').dial(port)
+        return PodNetwork(self._net, agent, target, scheme)
 
     def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
         return _TlsConnector(self, limit=connections, keepalive_timeout=idle_s)

@@ -63,6 +63,7 @@ from kapi.storage.cache import Cache
 from kapi.ui import files as ui
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
+from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 
 
@@ -89,9 +90,9 @@ class ApiServer(Services):
         self.authn = self.authentication.union
         self.tokens = self.authentication.tokens
         self.kubelets = Kubelets(config, env)
-        pods = NamedPods(env.net, self.cache, self.kubelets)
-        self.transport = Transport(self.cache, env, pods, config.proxy_client_pair)
-        self.webhooks = WebhookClient(Transport(self.cache, env, pods))
+        self.pods = pods = NamedPods(env.net, self.cache, self.kubelets, PrivateRanges(config.private_ranges))
+        self.transport = Transport(self.cache, env, pods, pods.private, config.proxy_client_pair)
+        self.webhooks = WebhookClient(Transport(self.cache, env, pods, pods.private))
         needs = plugins.Needs(
             self.cache, env, self.authz, self.rbac, self.tokens, self.catalog.by_kind, self.catalog.find,
             self.catalog.equivalents, self.webhooks,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
@@ -50,3 +51,16 @@ class Published(NamedTuple):
             raise ValueError(f'{text!r} is not [IP:]PORT:PORT[/udp], such as 8080:80')
         ip = str(IPv4Address(found[1] or '127.0.0.1'))
         return Published(ip, int(found[2]), int(found[3]), (found[4] or 'tcp').upper())
+
+
+class PrivateRanges:
+    """The addresses that exist only in the cluster's namespaces. On the machine they would lead to other hosts."""
+
+    def __init__(self, cidrs: Iterable[str] = ()) -> None:
+        self._networks = tuple(map(IPv4Network, cidrs))
+
+    def __contains__(self, host: str) -> bool:
+        try:
+            return any(IPv4Address(host) in network for network in self._networks)
+        except ValueError:  # a name, or IPv6
+            return False

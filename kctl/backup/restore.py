@@ -34,6 +34,8 @@ from kstore.ops import backup
 
 SCHEDULE = [f.name for f in fields(Layout) if f.name.startswith('backup_')]
 """The backup settings, which are not restored: a rehearsal must not run the original's command that copies backups."""
+SHARED = ('published', 'mounts')
+"""The ports and paths of the machine, which are not restored either: the original may still use them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,6 +83,9 @@ async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: 
     layout.save(env)
     if saved.backup_schedule and not layout.backup_schedule:
         done.notes.append('The original made scheduled backups. Give this cluster its own --backup-schedule.')
+    lost = [*(f'--publish {p}' for p in saved.published), *(f'--mount {m}' for m in saved.mounts)]
+    if lost and not (layout.published or layout.mounts):
+        done.notes.append(f'The original had {" ".join(lost)}. Give these options again if you need them.')
     if roster is not None and (others := sorted(roster.servers.keys() - relocation.nodes)):
         done.notes.append(f'Once it runs, `kctl machines remove NAME --force` frees the pods of {", ".join(others)}.')
     return done
@@ -194,7 +199,7 @@ def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
 
 def _layout(saved: Layout, here: Layout | None, wishes: Wishes, env: Env) -> Layout:
     """The cluster's settings come from the backup, the machine's name and address from this machine."""
-    saved = replace(saved, **{name: getattr(here or Layout(saved.data), name) for name in SCHEDULE})
+    saved = replace(saved, **{name: getattr(here or Layout(saved.data), name) for name in (*SCHEDULE, *SHARED)})
     if wishes.nodes and (saved.has_peers or not saved.stores):
         raise ClusterError('--nodes is for a cluster of `kctl cluster up` with the built-in store.')
     if not isinstance(saved, MachineLayout):

@@ -81,8 +81,8 @@ def check(layout: Layout, env: Env) -> None:
     for other in held:
         if other.block == mine.block and other.cluster != mine.cluster and mine.addresses:
             raise ClusterError(
-                f'{layout.data} (--port-base {layout.port_base}) needs the addresses {layout.cluster_cidr}, '
-                f'{layout.service_cidr} and {layout.node_cidr}, which the cluster in {other.data} '
+                f'{layout.data} (--port-base {layout.port_base}) needs the addresses {layout.cidr("pods")}, '
+                f'{layout.cidr("services")} and {layout.node_cidr}, which the cluster in {other.data} '
                 f'(--port-base {other.port_base}, process {other.pid}) has; stop that one, or start this one in a new '
                 f'--data-dir with another block: --port-base {_free(layout, {claim.block for claim in held})}.'
             )

@@ -15,7 +15,7 @@ import psutil
 
 from kcore.contracts import simulation
 from kcore.env import Env
-from kctl.local import claims, clusters, configfile, intact
+from kctl.local import claims, clusters, configfile, intact, network
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, Plan
 from kctl.local.images import parse_sources
@@ -37,6 +37,13 @@ from kctl.local.stopping import stop_leftovers
 
 NAME = re.compile(r'[a-z](?:[-a-z0-9]{0,48}[a-z0-9])?')
 """The pattern of a cluster's name."""
+NUMBERS = {
+    'stores': range(1, STORES_MAX + 1),
+    'nodes': range(NODES_MAX + 1),
+    'simulated_nodes': range(simulation.NODES_MAX + 1),
+    'api_processes': range(1, API_PROCESSES_MAX + 1),
+    'port_base': range(1024, PORT_BASE_MAX + 1),
+}
 
 
 def shape(
@@ -53,11 +60,14 @@ def shape(
     storage: str | None = None,
     image_sources: str | None = None,
     without: str | None = None,
+    pod_network: str | None = None,
+    pod_range: str | None = None,
+    service_range: str | None = None,
     **saved: Any,
 ) -> Layout:
     """The layout to start: what the flags say, else what ran here before, else the defaults.
 
-    The number of members and the ports are part of the data (a store's membership, the nodes' addresses), so a
+    The number of members, the ports and the network are part of the data (a store's membership, addresses), so a
     directory keeps them; the number of nodes may change. Raises ClusterError.
 
     saved: further fields of the layout, which may change at each start; None: not given.
@@ -70,18 +80,14 @@ def shape(
             raise ClusterError(why)
     elif before.has_peers:
         raise ClusterError(f'{data} belongs to a cluster of several machines; start it with `kctl {before.command}`.')
-    base = before or Layout(data)
+    else:
+        network.require_same(before, pod_network=pod_network, pod_range=pod_range, service_range=service_range)
+    base = before or network.chosen(Layout(data), pod_network, pod_range, service_range)
     if machines is not None and base.storage:
         stores = None
-    for flag, value, low, high in (
-        ('--stores', stores, 1, STORES_MAX),
-        ('--nodes', nodes, 0, NODES_MAX),
-        ('--simulated-nodes', simulated_nodes, 0, simulation.NODES_MAX),
-        ('--api-processes', api_processes, 1, API_PROCESSES_MAX),
-        ('--port-base', port_base, 1024, PORT_BASE_MAX),
-    ):
-        if value is not None and not low <= value <= high:
-            raise ClusterError(f'{flag} must be between {low} and {high}, not {value}.')
+    _check_numbers(
+        stores=stores, nodes=nodes, simulated_nodes=simulated_nodes, api_processes=api_processes, port_base=port_base
+    )
     if name is not None and not NAME.fullmatch(name):
         raise ClusterError(f'--name: {name!r} is no name: small letters, digits and hyphens, beginning with a letter.')
     for flag, value, have in (('--stores', stores, base.stores), ('--port-base', port_base, base.port_base)):
@@ -105,11 +111,20 @@ def shape(
 
         wanted = replace(wanted, stores=0, storage=normalized(storage))
     if machines is not None:
-        return replace(wanted, nodes=machines, apis=min(machines, APIS_MAX), shared_api_port=False, managers=machines)
-    apis = api_processes or (base.apis if base.shared_api_port else 1)
-    return replace(
-        wanted, nodes=base.nodes if nodes is None else nodes, apis=apis, shared_api_port=apis > 1, managers=2
-    )
+        wanted = replace(wanted, nodes=machines, apis=min(machines, APIS_MAX), shared_api_port=False, managers=machines)
+    else:
+        apis = api_processes or (base.apis if base.shared_api_port else 1)
+        nodes = base.nodes if nodes is None else nodes
+        wanted = replace(wanted, nodes=nodes, apis=apis, shared_api_port=apis > 1, managers=2)
+    network.check(wanted)
+    return wanted
+
+
+def _check_numbers(**given: int | None) -> None:
+    for name, value in given.items():
+        if value is not None and value not in (allowed := NUMBERS[name]):
+            flag = f'--{name.replace("_", "-")}'
+            raise ClusterError(f'{flag} must be between {allowed[0]} and {allowed[-1]}, not {value}.')
 
 
 def _optional_parts(text: str) -> tuple[str, ...]:
@@ -178,6 +193,7 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
         if machine is None or name in (mine, SUPERVISOR):
             raise ClusterError(f'{name} of {layout.data} already runs (process {process.pid}); stop it first.')
     intact.require_majority(layout, env)
+    network.require_namespaces(layout)
     plan = Plan(layout, env)
 
     def certified() -> list[Component]:
@@ -189,5 +205,7 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
     stop_leftovers(layout, (c.name for c in components), env)
     claims.check(layout, env)
     check_ports(layout, components)
+    if not active:  # the agents of the other terminals have them
+        network.require_published_ports(layout, holder_of)
     layout.save(env)
     return components

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import cached_property
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode, urlsplit
@@ -22,7 +23,7 @@ from kcore.contracts import simulation
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.network.tls import Identity
-from kctl.local import intact
+from kctl.local import intact, network
 from kctl.local.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
 from kctl.local.images import node_flags
 from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, Role, join
@@ -122,6 +123,10 @@ def _sharing_flags(n: int) -> dict[str, str]:
 def _programs_flag(layout: Layout) -> dict[str, str]:
     """The flag for `--machine-programs`. `allow` is the default and is left out, so that it overrides no variable."""
     return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
+
+
+def _private_flag(layout: Layout) -> dict[str, str]:
+    return {'private-ranges': f'{layout.pod_range},{layout.service_range}'} if layout.is_private else {}
 
 
 def _open_authority(folder: Path, env: Env, **names: str) -> Authority:
@@ -327,6 +332,7 @@ class Plan:
             'history-dir': str(lay.data / name_of('api', n) / 'history'),
             'service-cidr': lay.service_cidr,
             'addons': '',
+            **_private_flag(lay),
             **_programs_flag(lay),
             **(_sharing_flags(n) if lay.shared_api_port else {}),
         }
@@ -344,6 +350,7 @@ class Plan:
             'cluster-dns': lay.cluster_dns,
             'cluster-signing-cert-file': self._ca,
             'cluster-signing-key-file': str(lay.pki / 'ca.key'),
+            **_private_flag(lay),
             **({'controllers': '[]'} if 'controllers' in lay.without else {}),
             **({'no-scheduler': ''} if 'scheduler' in lay.without else {}),
         }
@@ -365,6 +372,7 @@ class Plan:
             'cluster-dns': lay.cluster_dns,
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
             **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
+            **network.node_flags(lay),
             **_programs_flag(lay),
             'reserved-addresses': ','.join(dict.fromkeys(map(join, self._listeners()))),
             'image-dir': str(lay.data / 'images'),
@@ -400,8 +408,10 @@ class Plan:
         return Leaf(name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0]))
 
     def _node(self, n: int) -> Leaf:
-        name = self._layout.node_name(n)
-        return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, self._layout.node_address(n)))
+        """A private node has the first address of its podCIDR, which is assigned later. So it is certified for all."""
+        lay, name = self._layout, self._layout.node_name(n)
+        inside = [str(one[1]) for one in IPv4Network(lay.pod_range).subnets(new_prefix=24)] if lay.is_private else []
+        return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
     def _admin_urls(self) -> list[str]:
         return self._layout.api_urls()

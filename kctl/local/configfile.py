@@ -4,6 +4,7 @@
     node: {pods: 250}                         settings of a component, named as in docs/flags.md
 
 The command line and the environment take precedence. Settings reach the components as their environment variables.
+The user's own file, in ~/.config/kubeling, has the defaults of a few options for new clusters.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from __future__ import annotations
 import difflib
 import importlib
 import os
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -22,12 +23,13 @@ from kcore import goyaml
 from kcore.config import Config
 from kcore.env import Env
 from kctl.local.components import ENTRIES, Component
-from kctl.local.layout import CONFIG_FILE, ClusterError, Role
+from kctl.local.layout import CONFIG_FILE, PRIVATE, ClusterError, Role
 
 SECTIONS: tuple[Role, ...] = ('store', 'api', 'manager', 'node')
 COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'recover'})
 PASSED_ON = frozenset({'volume-dir'})
 """Settings whose variable `kctl` turns into a flag."""
+USER_KEYS = ('pod-network', 'cluster-cidr', 'service-cidr', 'image-sources', 'registry-mirror', 'insecure-registry')
 
 
 def apply(ctx: click.Context, data: Path, given: Path | None, env: Env) -> dict[str, Any]:
@@ -42,19 +44,44 @@ def apply(ctx: click.Context, data: Path, given: Path | None, env: Env) -> dict[
         raise ClusterError(f'--config: {own} is the configuration of this directory; move it away first.')
     file = given or own
     content = _read(file, env)
-    options = {name.removeprefix('--'): p for p in ctx.command.params for name in p.opts}
-    _refuse_unknown(file, content, (options.keys() - COMMAND_LINE_ONLY) | set(SECTIONS))
-    found = {}
-    for key, value in content.items():
-        if key not in SECTIONS:
-            option, converted = options[key], _converted(ctx, options[key], value, f'{file}: {key}')
-            if ctx.get_parameter_source(str(option.name)) is click.core.ParameterSource.DEFAULT:
-                found[str(option.name)] = converted
+    _refuse_unknown(file, content, (_options(ctx).keys() - COMMAND_LINE_ONLY) | set(SECTIONS))
+    found = _parameters(ctx, file, content)
     _export(file, content)
     if given is not None:
         env.disk.mkdir(data)
         own.unlink(missing_ok=True)
         own.symlink_to(given.absolute())
+    return found
+
+
+def user_defaults(ctx: click.Context, given: Mapping[str, Any], env: Env) -> dict[str, Any]:
+    """The parameters that the user's own file supplies for a new cluster. Raises ClusterError, OSError.
+
+    Source of its place: the XDG Base Directory Specification.
+    """
+    folder = os.environ.get('XDG_CONFIG_HOME', '')
+    file = Path(folder if os.path.isabs(folder) else os.path.expanduser('~/.config')) / 'kubeling' / CONFIG_FILE
+    content = _read(file, env)
+    if unknown := content.keys() - {*USER_KEYS}:
+        raise ClusterError(f'{file}: unknown key {min(map(str, unknown))}; it may have {", ".join(USER_KEYS)}.')
+    found = {name: value for name, value in _parameters(ctx, file, content).items() if given[name] is None}
+    if {**given, **found}['pod_network'] != PRIVATE:
+        return {name: value for name, value in found.items() if name not in ('pod_range', 'service_range')}
+    return found
+
+
+def _options(ctx: click.Context) -> dict[str, click.Parameter]:
+    return {name.removeprefix('--'): p for p in ctx.command.params for name in p.opts}
+
+
+def _parameters(ctx: click.Context, file: Path, content: dict[str, Any]) -> dict[str, Any]:
+    """The values of the file's options, without those that the command line or the environment gives."""
+    options, found = _options(ctx), {}
+    for key, value in content.items():
+        if key not in SECTIONS:
+            option, converted = options[key], _converted(ctx, options[key], value, f'{file}: {key}')
+            if ctx.get_parameter_source(str(option.name)) is click.core.ParameterSource.DEFAULT:
+                found[str(option.name)] = converted
     return found
 
 

@@ -36,7 +36,8 @@ async def run_example(name: str, layout: Layout, env: Env, progress: Progress) -
     except FileNotFoundError as e:
         there = ', '.join(p.removesuffix('.yaml') for p in env.disk.listdir(EXAMPLES) if p.endswith('.yaml'))
         raise ClusterError(f'there is no example {name}; there is {there}.') from e
-    _check_ports(name, objects, layout)
+    if not layout.is_private:
+        _check_ports(name, objects, layout)
     async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
         for obj in objects:
             obj['metadata'].setdefault('namespace', 'default')

@@ -12,8 +12,12 @@ from kctl.local.layout import Layout
 
 HELLO = """  {kubectl} scale deployment hello --replicas=5
   {kubectl} logs -f deploy/hello
-  curl http://$({kubectl} get pod -l app=hello -o jsonpath='{{.items[0].status.podIP}}'):8080
 """
+CURL = "  curl http://$({kubectl} get pod -l app=hello -o jsonpath='{{.items[0].status.podIP}}'):8080\n"
+FOR_CHARTS = (
+    'Pods have loopback addresses and share the ports and files of this machine. '
+    'For public charts, create a cluster with --pod-network private.'
+)
 
 
 def kctl() -> str:
@@ -32,13 +36,21 @@ def shown(path: Path, here: str = '$PWD') -> Path:
 
 def cluster(layout: Layout, verb: str) -> str:
     """The command that does `verb` with this cluster."""
-    usual = layout.data == Path(os.getcwd()) / '.kubeling'
-    return f'{kctl()} cluster {verb}' + ('' if usual else f' --data-dir {shlex.quote(str(layout.data))}')
+    return f'{kctl()} cluster {verb}{_where(layout)}'
+
+
+def _where(layout: Layout) -> str:
+    return '' if layout.data == Path(os.getcwd()) / '.kubeling' else f' --data-dir {shlex.quote(str(layout.data))}'
 
 
 def what_to_try(layout: Layout, *, hello: bool) -> str:
     kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
     more = HELLO.format(kubectl=kubectl) if hello else f'  {cluster(layout, "up --example hello")}\n'
+    if layout.is_private and layout.nodes:
+        inside = '-- curl http://hello' if hello else "   # a shell in the cluster's network"
+        more += f'  {kctl()} shell{_where(layout)} {inside}\n'
+    elif hello:
+        more += CURL.format(kubectl=kubectl)
     return f"""
   export KUBECONFIG={shown(layout.kubeconfig)}
   {kubectl} get nodes,pods -o wide

@@ -21,6 +21,7 @@ Allocation of 127.0.0.0/8 (`ADDRESSES`, `PORTS`). A cluster listens elsewhere on
 
 A cluster has one /16 of each range, selected by the hundreds of its port base. Joined nodes share one range. The blocks
 repeat every 3,200 ports: `claims.py` keeps two clusters with the same block from running at once.
+With `--pod-network private`, pods and Services have other ranges, which exist only in the cluster's own namespaces.
 """
 
 from __future__ import annotations
@@ -65,6 +66,8 @@ OLD_SOURCES = ('catalogue', 'registry')
 """The image sources of a cluster whose file names none, as commit 7cb9d41 wrote it."""
 
 OPTIONAL = ('controllers', 'scheduler')
+LOOPBACK, PRIVATE = 'loopback', 'private'
+"""The values of `--pod-network`."""
 
 Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator']
 
@@ -107,6 +110,12 @@ class Layout:
     backup_command: str = ''
     without: tuple[str, ...] = ()
     """The OPTIONAL parts that the managers do not run, because the user runs others."""
+    pod_network: str = LOOPBACK
+    pod_range: str = ''
+    service_range: str = ''
+    """The ranges of a private cluster. Those of another follow from its port base."""
+    published: tuple[str, ...] = ()
+    mounts: tuple[str, ...] = ()
 
     has_peers: ClassVar[bool] = False
     """Whether the cluster may have other machines. They share its roster, its ports and its keys."""
@@ -119,6 +128,10 @@ class Layout:
     @property
     def is_server(self) -> bool:
         return self.apis > 0
+
+    @property
+    def is_private(self) -> bool:
+        return self.pod_network == PRIVATE
 
     @property
     def simulators(self) -> int:
@@ -143,15 +156,15 @@ class Layout:
 
     @property
     def cluster_cidr(self) -> str:
-        return self.cidr('pods')
+        return self.pod_range or self.cidr('pods')
 
     @property
     def service_cidr(self) -> str:
-        return self.cidr('services')
+        return self.service_range or self.cidr('services')
 
     @property
     def kubernetes_service_ip(self) -> str:
-        return self._at('services', 1)
+        return str(IPv4Network(self.service_cidr)[1])
 
     @property
     def node_cidr(self) -> str:
@@ -160,16 +173,14 @@ class Layout:
     @property
     def cluster_dns(self) -> str:
         """The address of the Service kube-system/kube-dns: the tenth of the range, as is usual."""
-        return self._at('services', 10)
+        return str(IPv4Network(self.service_cidr)[10])
 
     def node_name(self, n: int) -> str:
         return f'node-{n}'
 
     def node_address(self, n: int) -> str:
-        return self._at('nodes', n)
-
-    def _at(self, owner: str, n: int) -> str:
-        return f'{self.cidr(owner).removesuffix("0/16")}{n}'
+        """The address of a node's agent on the machine's network."""
+        return str(IPv4Network(self.node_cidr)[n])
 
     def owner(self, address: str, port: int) -> str:
         """The component of this cluster that may listen there; empty if none."""

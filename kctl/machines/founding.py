@@ -18,7 +18,7 @@ import orjson
 from kcore.env import Env
 from kcore.meta.objects import get_path
 from kcore.tasks import start
-from kctl.local import intact
+from kctl.local import intact, network
 from kctl.local.cluster import check_ports, check_storage, has_own_store
 from kctl.local.components import Plan, everyone
 from kctl.local.layout import PORT_BASE, ClusterError, Layout, MachineLayout, join
@@ -42,7 +42,9 @@ REVISION_BUMP = 1_000_000_000
 
 
 def new_cluster(data: Path, options: Options, env: Env) -> MachineLayout:
-    layout = options.new_machine(Layout(data, port_base=options.port_base or PORT_BASE), env, server=True)
+    base = Layout(data, port_base=options.port_base or PORT_BASE)
+    base = network.chosen(base, options.pod_network, options.pod_range, options.service_range)
+    layout = options.new_machine(base, env, server=True)
     layout = replace(layout, name=layout.machine, machine_programs=options.machine_programs or 'refuse')
     check_storage(layout, env, new=True)
     if env.disk.exists(data / ROSTER_FILE) and env.disk.exists(layout.pki):
@@ -61,7 +63,7 @@ def begin_epoch(layout: MachineLayout, env: Env, before: Roster | None = None) -
         epoch=max(int(env.clock.wall().timestamp()), before.epoch + 1 if before else 0),
         name=layout.context.removeprefix('kubeling-'), port_base=layout.port_base,
         authority=keys.files['ca.crt'], keys=keys.generation,
-        machine_programs=layout.machine_programs,
+        machine_programs=layout.machine_programs, **{name: getattr(layout, name) for name in network.FIXED},
         servers={layout.machine: entry(layout)}, removed=before.removed if before else [],
     ).save(layout, env)  # fmt: skip
     env.disk.remove(layout.data / retirement.FILE)

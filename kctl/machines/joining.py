@@ -7,13 +7,14 @@ from dataclasses import replace
 from kclient.api import Client
 from kclient.errors import Forbidden, NotFound
 from kcore import __version__
+from kcore.contracts.private import machine_address
 from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
+from kctl.local import network
 from kctl.local.cluster import check_storage
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.machines import keys, members, retirement, split
 from kctl.machines.duties import GENERATION_FILE
-from kctl.machines.overview import address_of
 from kctl.machines.plan import credentials
 from kctl.machines.roster import Roster, verified
 from kctl.machines.sealing import Unreadable
@@ -30,6 +31,9 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
     if roster is None:
         raise ClusterError('that cluster was not started by `kctl server`, so no server can join it.')
     base = replace(base, name=roster.name, port_base=roster.port_base, machine_programs=roster.machine_programs)
+    base = replace(base, **{name: getattr(roster, name) for name in network.FIXED})
+    if have := network.conflict(base, **{name: getattr(options, name) for name in network.FIXED}):
+        raise ClusterError(f'that cluster has {have}; join it without the option.')
     if options.machine_programs not in (None, roster.machine_programs):
         raise ClusterError(
             f'that cluster has --machine-programs {roster.machine_programs}; join it without the option.'
@@ -87,7 +91,7 @@ async def _check_name(client: Client, layout: MachineLayout, roster: Roster) -> 
             raise ClusterError(f'{layout.ip} belongs to the server {name}; `kctl machines remove {name}` frees it.')
     name = layout.machine
     try:
-        address = roster.servers[name].ip if name in roster.servers else address_of(await client.get(NODES, name))
+        address = roster.servers[name].ip if name in roster.servers else machine_address(await client.get(NODES, name))
     except NotFound:
         return
     if address != layout.ip:

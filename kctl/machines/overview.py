@@ -31,10 +31,6 @@ DISABLING = frozenset({'DISK_FULL', 'CORRUPT'})
 """Alarms of a member that cannot help to commit."""
 
 
-def address_of(node: Obj) -> str:
-    return next((a['address'] for a in get_path(node, 'status.addresses') or () if a['type'] == 'InternalIP'), '')
-
-
 @dataclass(slots=True)
 class Overview:
     roster: Roster

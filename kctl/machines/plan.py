@@ -76,7 +76,7 @@ class _MachinePlan(Plan):
         if lay.network:
             flags['machine-network'] = lay.network
         # A pod that listened on 0.0.0.0 of the machine would answer for the pods of other machines.
-        if 'KNODE_POD_NETWORK' not in os.environ and userns.available():
+        if not lay.is_private and 'KNODE_POD_NETWORK' not in os.environ and userns.available():
             flags['pod-network'] = 'own'
         return flags
 

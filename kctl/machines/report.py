@@ -9,6 +9,7 @@ from typing import Any
 import orjson
 
 from kcore.contracts.machines import NETWORK_ANNOTATION
+from kcore.contracts.private import machine_address
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, condition_is, get_path
 from kcore.meta.times import format_time, human_duration, parse_time
@@ -44,7 +45,7 @@ class Report:
         return {
             'machine': name,
             'role': 'server' if server else 'agent',
-            'address': server.ip if server else overview.address_of(node or {}),
+            'address': server.ip if server else machine_address(node or {}),
             'store': server and (self._store(name) if server.member else 'external'),
             'alarms': found.stores.get(name, {}).get('alarms', []),
             'api': server and api,
@@ -105,7 +106,7 @@ async def _closed_agents(found: overview.Overview, env: Env) -> list[str]:
 
 def agent_of(node: Obj) -> tuple[str, int]:
     """The address of a node's agent. The port is 0 if the node reports none."""
-    return overview.address_of(node), get_path(node, 'status.daemonEndpoints.kubeletEndpoint.Port') or 0
+    return machine_address(node), get_path(node, 'status.daemonEndpoints.kubeletEndpoint.Port') or 0
 
 
 async def show(layout: MachineLayout, env: Env, *, json: bool = False) -> bool:

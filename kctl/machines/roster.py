@@ -24,7 +24,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.statefile import seal, unseal
 from kctl.api.jointokens import ROSTER_ENTRY, description
-from kctl.local.layout import PORTS, ClusterError, Layout
+from kctl.local.layout import LOOPBACK, PORTS, ClusterError, Layout
 from kctl.local.pki import Authority, signed_by
 
 NAMESPACE, NAME = 'kube-public', 'cluster-info'
@@ -63,6 +63,9 @@ class Roster(BaseModel, extra='allow'):
     signals: dict[str, tuple[str, str]] = {}
     """Server → component and signal: requests of `kctl cluster kill`."""
     machine_programs: str = 'allow'
+    pod_network: str = LOOPBACK
+    pod_range: str = ''
+    service_range: str = ''
 
     @property
     def cluster(self) -> str:

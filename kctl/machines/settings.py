@@ -14,8 +14,9 @@ import psutil
 from kapi.storage.urls import DRIVERS
 from kcore.env import Env
 from kcore.meta import names
+from kctl.local import network
 from kctl.local.backups import options as backups
-from kctl.local.cluster import check_ports, has_own_store
+from kctl.local.cluster import check_ports, has_own_store, holder_of
 from kctl.local.components import everyone
 from kctl.local.images import parse_sources
 from kctl.local.layout import ClusterError, Layout, MachineLayout
@@ -35,6 +36,11 @@ class Options:
     tls_sans: tuple[str, ...] | None = None
     storage: str | None = None
     network: str | None = None
+    pod_network: str | None = None
+    pod_range: str | None = None
+    service_range: str | None = None
+    published: tuple[str, ...] | None = None
+    mounts: tuple[str, ...] | None = None
     labels: str | None = None
     taints: tuple[str, ...] | None = None
     disable_agent: bool | None = None
@@ -82,6 +88,7 @@ class Options:
         for name, have in (('name', layout.machine), ('port_base', layout.port_base)):
             if given.pop(name, have) != have:
                 raise ClusterError(f'the --{name.replace("_", "-")} of this machine is {have}, and cannot be changed.')
+        network.require_same(layout, **{name: given.pop(name, None) for name in network.FIXED})
         if self.storage and layout.stores:
             raise has_own_store(layout)
         if self.storage and self.storage.startswith('etcd:'):
@@ -129,7 +136,13 @@ def check_addresses(layout: MachineLayout) -> None:
     if layout.ip not in (own := own_addresses()):
         has = ', '.join(own) or 'none'
         raise ClusterError(f'{layout.ip} is not an IPv4 address at which other machines reach this one; it has {has}.')
+    for name, cidr in (('pods', layout.cluster_cidr), ('Services', layout.service_cidr)):
+        if layout.is_private and ipaddress.IPv4Address(layout.ip) in ipaddress.IPv4Network(cidr):
+            raise ClusterError(f"{layout.ip} lies in {cidr}, the range of the cluster's {name}; use another --address.")
+    network.check(layout)
+    network.require_namespaces(layout)
     check_ports(layout, everyone(layout))
+    network.require_published_ports(layout, holder_of)
 
 
 def _interfaces() -> dict[str, list[str]]:

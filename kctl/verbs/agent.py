@@ -19,6 +19,7 @@ from kcore import imports
 from kcore.env import Env
 from kctl.api.jointokens import ROSTER_ENTRY
 from kctl.errors import CliError
+from kctl.local import network
 from kctl.local.images import image_options, node_flags, parse_sources
 from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout
 from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
@@ -62,6 +63,7 @@ TOKEN_FILE = click.option(
 @click.option(
     '--cluster-dns', default='', help='Address of the Service kube-system/kube-dns, where pods ask for names.'
 )
+@network.network_options
 @image_options
 @click.pass_context
 @one_line_errors
@@ -109,7 +111,9 @@ def _run_machine(
 
 def _run_node(
     urls: tuple[str, ...], found: Discovery | None, data_dir: Path, env: Env, *,
-    name: str | None, listen: str, labels: str, taints: tuple[str, ...] | None, cluster_dns: str, **images: Any,
+    name: str | None, listen: str, labels: str, taints: tuple[str, ...] | None, cluster_dns: str,
+    pod_network: str | None, pod_range: str | None, service_range: str | None, published: tuple[str, ...] | None,
+    mounts: tuple[str, ...] | None, **images: Any,
 ) -> int:  # fmt: skip
     """Run a node agent alone, in any other cluster. found: None if the node has its credentials."""
     with imports.quickly():
@@ -118,6 +122,8 @@ def _run_node(
         from knode.agent.join import Credentials  # noqa: PLC0415
         from knode.node.config import NodeConfig  # noqa: PLC0415
 
+    own = Layout(data_dir, nodes=1, published=published or (), mounts=mounts or ())
+    network.check(own := network.chosen(own, pod_network, pod_range, service_range))
     name = name or socket.gethostname().lower().partition('.')[0]
     where = listen if ':' in listen else f'{listen or own_address(urls[0], name)}:{KUBELET_PORT}'
     credentials = Credentials(env, data_dir.absolute(), name, where.rpartition(':')[0].strip('[]'))
@@ -129,7 +135,8 @@ def _run_node(
         ['--name', name, '--kubeconfig', str(credentials.kubeconfig), '--data-dir', str(data_dir), '--listen', where,
          '--tls-cert', str(certificate), '--tls-key', str(key), '--client-ca', str(credentials.authority),
          '--labels', labels, '--register-with-taints', ','.join(taints or ()),
-         *names(cluster_dns, where), *image_flags(data_dir, env, **images)],
+         *names(cluster_dns, where), *image_flags(data_dir, env, **images),
+         *(f'--{flag}={value}' for flag, value in network.node_flags(own).items())],
         prog='kctl agent',
     )  # fmt: skip
     return process.main('knode', agent.joined(credentials), config)

@@ -16,6 +16,7 @@ from kcore.env import Env
 from kctl.local.backups import options as backups
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError, Layout
+from kctl.local.network import network_options
 from kctl.verbs import cluster_end, cluster_run, volume
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
@@ -52,6 +53,7 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
         '--without', metavar='PARTS', help="Leave out controllers, scheduler or both, to run others; '' runs all."
     ),
     click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).'),
+    network_options,
     image_options,
     programs_option('allow'),
     backups.backup_options,
@@ -124,13 +126,15 @@ def _start(
         layout = cluster.shape(layout.data, env, **wishes)  # the holder of the lock may have changed it
         running = clusters.of(layout, env).get(clusters.SUPERVISOR)
         if running is None:
-            new = Layout.load(layout.data, env) is None and wishes['port_base'] is None
+            new = Layout.load(layout.data, env) is None
             if any(name.startswith('backup_') and value is not None for name, value in wishes.items()):
                 backups.check(layout, env)
-            cluster.check_storage(layout, env, new=Layout.load(layout.data, env) is None)
-            started = launch.launched(layout, env, held, progress.say, owner=owner, movable=new)
-            with started as (layout, reports):
+            cluster.check_storage(layout, env, new=new)
+            movable = new and wishes['port_base'] is None
+            with launch.launched(layout, env, held, progress.say, owner=owner, movable=movable) as (layout, reports):
                 asyncio.run(starting.up(layout, reports, env, progress))
+            if new and layout.nodes and wishes['pod_network'] is None:
+                progress.say(hints.FOR_CHARTS)
         elif with_parent or layout != Layout.load(layout.data, env):
             how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
             raise ClusterError(f'the cluster in {layout.data} already runs with other settings; {how}.')
@@ -155,16 +159,17 @@ def _start(
 @click.argument('machine', type=click.IntRange(1, 3))
 @PLAIN_DATA_DIR
 @click.option('--port-base', type=int, help='First port (6440).')
+@network_options
 @image_options
 @one_line_errors
 @configurable
-def server(machine: int, data_dir: Path, port_base: int | None, **images: Any) -> None:
+def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> None:
     """Run a third of a cluster on this machine in this terminal. For separate machines, see `kctl server`."""
     with imports.quickly():
         from kctl.local import cluster, hints, launch  # noqa: PLC0415 — `kctl version` must not pay for it
 
     env = Env.real()
-    layout = cluster.shape(data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, **images)
+    layout = cluster.shape(data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, **more)
     began = env.clock.monotonic()
 
     def report(what: str, component: str, detail: str) -> None:

@@ -13,6 +13,7 @@ import click
 from kcore import imports
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError
+from kctl.local.network import network_options
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -27,6 +28,7 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
     show_default=True, help='Simulated pods become ready without an image or a process.',
 )  # fmt: skip
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
+@network_options
 @image_options
 @click.argument('command', nargs=-1, required=True)
 def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) -> int:
@@ -40,11 +42,13 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
     if shutil.which(command[0], os.F_OK) is None:
         _fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():
+        from kcore.env import Env  # noqa: PLC0415
         from kctl import throwaway  # noqa: PLC0415
-        from kctl.local import foreground  # noqa: PLC0415
+        from kctl.local import configfile, foreground  # noqa: PLC0415
 
     foreground.exit_on_signals()
     try:
+        shape |= configfile.user_defaults(click.get_current_context(), shape, Env.real())
         if logs:
             logs.mkdir(parents=True, exist_ok=True)
         with throwaway.Throwaway(pods == 'simulated', shape, logs) as cluster:

@@ -12,6 +12,7 @@ from kcore.env import Env
 from kctl.local.backups.options import backup_options
 from kctl.local.images import image_options
 from kctl.local.layout import PORT_BASE_MAX
+from kctl.local.network import network_options
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
 from kctl.verbs.lib.clusters import NOT_EMPTY, configurable, data_dir_option, one_line_errors, programs_option
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand
@@ -51,6 +52,7 @@ from kctl.verbs.lib.suggestions import Commands
     type=click.IntRange(1024, PORT_BASE_MAX),
     help='First server: first port of all servers; API servers listen on this port + 3 (6440).',
 )
+@network_options
 @image_options
 @backup_options
 @click.pass_context

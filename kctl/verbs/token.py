@@ -10,6 +10,7 @@ import click
 from kcore import imports
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.jointoken import SIGNATURE, JoinToken
+from kcore.env import Env
 from kctl.api.jointokens import (
     ALPHABET,
     PUBLIC,
@@ -24,6 +25,7 @@ from kctl.api.jointokens import (
 )
 from kctl.durations import seconds
 from kctl.errors import CliError
+from kctl.local.layout import Layout
 from kctl.printers import aligned
 from kctl.verbs.lib.clusters import one_line_errors
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
@@ -82,8 +84,13 @@ def _gets_signed(session: Session, token: JoinToken) -> bool:
 
 
 def join_command(session: Session, token: str) -> str:
-    """The `kctl agent` command for a token. It includes the cluster's name server, if there is one."""
+    """The `kctl agent` command for a token. It includes the cluster's name server and its private network."""
+    from kctl.local.clusters import data_of  # noqa: PLC0415 — loads psutil
+
     found = f'kctl agent --server {",".join(session.config.servers)} --token {token}'
+    data = data_of(session.flags.files(), session.flags.context, env := Env.real())
+    if data and (layout := Layout.load_or_default(data, env)).is_private:
+        found += f' --pod-network private --cluster-cidr {layout.pod_range} --service-cidr {layout.service_range}'
     services = session.http.get(
         f'/api/v1/namespaces/{NAMESPACE}/services', {'fieldSelector': f'metadata.name={SERVICE}'}
     )

@@ -9,7 +9,7 @@ import errno
 import os
 from collections.abc import Callable, Iterable
 from functools import partial
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
 
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.contracts.ingress import LABELS, is_managed
@@ -56,7 +56,8 @@ class Frontend:
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(self._service).get(RANGES, '').split(',')
         site.sources = [ip_network(text.strip(), strict=False) for text in ranges if text.strip()]
         addresses = [(entry['ip'], port) for entry in self.entries]
-        for address in (*addresses, (spec['clusterIP'], port)):
+        cluster = [(spec['clusterIP'], port)] if ip_address(spec['clusterIP']).is_loopback else []  # else agents relay
+        for address in (*addresses, *cluster):
             self._plan.sites.setdefault(address, site)
         for address in addresses:
             error = self._plan.unbound.get(address)

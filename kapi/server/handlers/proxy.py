@@ -3,7 +3,7 @@
 The name may say scheme and port: `https:web:8443`. Credentials of the client stay here. After an upgrade to
 WebSocket or SPDY only bytes pass. Redirects and links are rewritten by `kapi/server/links.py`.
 In a namespace that enforces a Pod Security level, only pods are reached, and only through their node agents.
-Elsewhere the agents reach those ports of pods that the machine does not serve.
+Elsewhere the agents reach private addresses, and those ports of pods that the machine does not serve.
 Source: pkg/registry/core/{pod,service,node}/rest, apimachinery pkg/util/net SplitSchemeNamePort.
 """
 
@@ -54,6 +54,7 @@ class Target:
     url: str
     net: PodNetwork | None = None
     """The network through which the target is reached; None if this server dials the URL itself."""
+    is_kubelet: bool = False
 
 
 def split(text: str) -> Named:
@@ -89,7 +90,21 @@ async def _network_of(ctx: Context, pod: Obj, scheme: str) -> PodNetwork:
     if agent is None:
         raise BadRequest(f'pod {name} does not have a host assigned')
     address = tunnel.address_of(URL(agent), ctx.server.kubelets.tls)
-    return PodNetwork(ctx.server.env.net, address, ctx.info.namespace, name, scheme)
+    return PodNetwork(ctx.server.env.net, address, f'{ctx.info.namespace}/{name}', scheme)
+
+
+def _at(ctx: Context, scheme: str, address: str, port: int | str) -> Target:
+    """The target for an address that is not known to be a pod's. Raises BadRequest, Unavailable."""
+    url, pods = f'{scheme}://{_host(address)}:{port}', ctx.server.pods
+    try:
+        return Target(url, pods.network_of(address, scheme) if address in pods.private else None)
+    except OSError as e:
+        raise Unavailable(f'error trying to reach service: {e}') from e
+
+
+def _is_direct(ctx: Context, address: str, port: int) -> bool:
+    """Whether this machine's network has a pod's port."""
+    return is_served(port) and address not in ctx.server.pods.private
 
 
 async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
@@ -104,7 +119,7 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
         if not port:
             raise BadRequest(f'pod {named.name} has no port named "{named.port}"')
     url = f'{named.scheme}://{_host(address)}:{port}'
-    if is_served(int(port)) and not await _is_confined(ctx):
+    if _is_direct(ctx, address, int(port)) and not await _is_confined(ctx):
         return Target(url)
     return Target(url, await _network_of(ctx, pod, named.scheme))
 
@@ -128,15 +143,22 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
     if not found:
         raise Unavailable(f'no endpoints available for service "{named.name}"')
     chosen, number = ctx.server.env.rng.choice(found)
+    if not confined and (_is_direct(ctx, chosen['ip'], number) or not pod_name(chosen)):
+        return _at(ctx, named.scheme, chosen['ip'], number)
     url = f'{named.scheme}://{_host(chosen["ip"])}:{number}'
-    if not confined and (is_served(number) or not pod_name(chosen)):
-        return Target(url)
     pod = await _get(ctx, 'pods', ctx.info.namespace, pod_name(chosen))
     return Target(url, await _network_of(ctx, pod, named.scheme))
 
 
 async def _node(ctx: Context, kind: Kind, named: Named) -> Target:
-    return Target(url_of((await ctx.server.registry.get(kind, '', named.name)).obj))
+    node = (await ctx.server.registry.get(kind, '', named.name)).obj
+    kubelet = URL(url := url_of(node))
+    if named.port in ('', str(kubelet.port)):
+        return Target(url, is_kubelet=True)
+    if not (named.port.isascii() and named.port.isdecimal() and 0 < int(named.port[:6]) < 65536):
+        raise BadRequest(f'invalid node request "{ctx.info.name}"')
+    internal = (a['address'] for a in status_of(node).get('addresses') or () if a['type'] == 'InternalIP')
+    return _at(ctx, named.scheme, next(internal, kubelet.host or ''), named.port)
 
 
 _TARGETS: Mapping[str, Callable[[Context, Kind, Named], Awaitable[Target]]] = {
@@ -157,7 +179,7 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
     url = URL(f'{target.url}{rest or "/"}{query}', encoded=True)
     headers = _forwarded_headers(raw, prefix + rest)
     # As upstream, only a node agent's certificate is verified, not a workload's.
-    check: dict[str, Any] = {} if kind.resource.plural == 'nodes' else {'ssl': False}
+    check: dict[str, Any] = {} if target.is_kubelet else {'ssl': False}
     if tunnel.wanted(raw):
         return await _upgraded(ctx, url, headers, check.get('ssl', ctx.server.kubelets.tls), target.net)
     if raw.can_read_body and raw.content_length is not None:

@@ -15,6 +15,7 @@ from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.loadbalancer.plan import Assignment, Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION, entries_of
+from kcore.contracts.private import machine_address
 from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import CONFIGMAPS, NODES, SERVICES
 from kcore.meta.objects import (
@@ -48,8 +49,8 @@ def _address(node: Obj) -> str:
     """The node's address for load balancers; empty if the node is not to get traffic."""
     if not condition_is(node, 'Ready') or EXCLUDE_LABEL in labels_of(node):
         return ''
-    found = (a['address'] for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP')
-    return next((a for a in found if a in _UNICAST), '')
+    internal = (a['address'] for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP')
+    return next((a for a in (machine_address(node), *internal) if a in _UNICAST), '')
 
 
 def _lowest_port(node: Obj) -> int:

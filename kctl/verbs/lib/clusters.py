@@ -63,7 +63,10 @@ def configurable(command: Callable[..., None]) -> Callable[..., None]:
             with imports.quickly():
                 from kctl.local import configfile  # noqa: PLC0415
 
-            kwargs |= configfile.apply(ctx, kwargs['data_dir'].resolve(), config, Env.real())
+            data, env = kwargs['data_dir'].resolve(), Env.real()
+            kwargs |= configfile.apply(ctx, data, config, env)
+            if not (env.disk.exists(data / 'cluster.json') or kwargs.get('join') or kwargs.get('servers')):
+                kwargs |= configfile.user_defaults(ctx, kwargs, env)
         command(*args, **kwargs)
 
     return configured

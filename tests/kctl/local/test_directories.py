@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import socket
+from ipaddress import IPv4Network
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -13,11 +15,13 @@ from cryptography import x509
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.local import cluster, down, launch
+from kctl.local import cluster, down, launch, network
 from kctl.local.layout import Layout
 from kctl.machines import launch as machine_launch
 from kctl.machines import settings
 from kctl.main import main
+from knode.node.linux import userns
+from tests.support.ports import free_port
 
 ENV = Env.real()
 
@@ -308,3 +312,94 @@ def test_a_yaml_error_has_its_file_line_and_column(kctl, tmp_path, monkeypatch, 
     (tmp_path / 'bad').write_text('clusters:\n\t- name: a\n')
     monkeypatch.setenv('KUBECONFIG', 'bad')
     assert re.fullmatch(r'\w+: \S*bad:2:1: found character that cannot start any token\.?\n', kctl(line).err)
+
+
+PRIVATE = '--pod-network private'
+
+
+@pytest.fixture
+def machine(monkeypatch):
+    """The networks of a machine that allows user namespaces."""
+    networks = {IPv4Network('192.168.1.0/24'): 'eth0'}
+    monkeypatch.setattr(network, 'machine_networks', lambda: networks)
+    monkeypatch.setattr(userns, 'available', lambda: userns.Ids.SINGLE)
+    return networks
+
+
+@pytest.mark.parametrize('start', ['cluster up', 'server'])
+def test_a_private_cluster_gives_its_ranges_to_all_components_at_every_start(kctl, data, machine, start):
+    flags = kctl(f'{start} {PRIVATE} --cluster-cidr 10.7.0.0/22 --service-cidr 172.16.8.0/24').flags
+    assert f'{PRIVATE} --cluster-cidr 10.7.0.0/22 --service-cidr 172.16.8.0/24' in flags['node-1']
+    assert all('--cluster-dns 172.16.8.10' in flags[name] for name in ('node-1', 'manager-1'))
+    assert all('--private-ranges 10.7.0.0/22,172.16.8.0/24' in flags[name] for name in ('api-1', 'manager-1'))
+    assert kctl(start).flags['node-1'] == flags['node-1']
+    for name, addresses in (('api-1', {'172.16.8.1'}), ('node-1', {'10.7.0.1', '10.7.3.1'})):
+        certificate = x509.load_pem_x509_certificate((data / 'pki' / f'{name}.crt').read_bytes())
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        assert addresses <= {*map(str, names.get_values_for_type(x509.IPAddress))}
+
+
+def test_the_default_ranges_avoid_the_networks_of_the_machine(tmp_path, machine):
+    machine[IPv4Network('10.244.3.7/32')] = 'eth1'
+    layout = network.chosen(Layout(tmp_path), 'private', None, None)
+    assert (layout.cluster_cidr, layout.service_cidr) == ('10.42.0.0/16', '10.96.0.0/16')
+
+
+@pytest.mark.parametrize(
+    ('options', 'said'),
+    [
+        ('--cluster-cidr 10.1.0.0/16', 'need --pod-network private'),
+        (f'{PRIVATE} --cluster-cidr 10.1.0.1/16', 'has host bits set'),
+        (f'{PRIVATE} --cluster-cidr fd00::/64', 'needs an IPv4 network'),
+        (f'{PRIVATE} --cluster-cidr 127.64.0.0/16', 'is not within 10.0.0.0/8'),
+        (f'{PRIVATE} --cluster-cidr 10.0.0.0/8', 'must be a /16 to a /24'),
+        (f'{PRIVATE} --cluster-cidr 10.1.0.0/24', 'too small for more than 1'),
+        (f'{PRIVATE} --service-cidr 10.1.0.0/29', 'must be a /12 to a /27'),
+        (f'{PRIVATE} --service-cidr 192.168.0.0/16', 'overlaps 192.168.1.0/24 of the interface eth0'),
+        (f'{PRIVATE} --cluster-cidr 10.1.0.0/16 --service-cidr 10.1.2.0/24', 'and Services (10.1.2.0/24) overlap'),
+        ('--mount /:/host', 'needs --pod-network private'),
+        (f'{PRIVATE} --mount missing:/src', '/missing does not exist'),
+        (f'{PRIVATE} --mount /tmp', 'is not MACHINE_PATH:NODE_PATH'),
+        ('--publish 8080', 'such as 8080:80'),
+        ('--publish 8080:80 --publish 8080:81', 'names the port 8080 twice'),
+    ],
+)
+def test_a_wrong_network_option_is_refused_before_anything_is_saved(kctl, data, machine, options, said):
+    done = kctl(f'cluster up {options}')
+    assert (done.code, said in done.err, data.exists()) == (1, True, False), done.err
+
+
+@pytest.mark.parametrize('start', ['cluster up', 'cluster restart', 'server'])
+def test_an_existing_cluster_keeps_its_network(kctl, machine, start):
+    assert kctl('cluster up --stores 1').flags
+    assert 'holds a cluster with --pod-network loopback. That cannot change' in kctl(f'{start} {PRIVATE}').err
+
+
+def test_a_private_cluster_is_refused_without_user_namespaces(kctl, machine, monkeypatch):
+    monkeypatch.setattr(userns, 'available', lambda: None)
+    assert 'needs user namespaces' in kctl(f'cluster up {PRIVATE}').err
+    assert kctl('cluster up').flags
+
+
+def test_published_ports_and_mounts_are_kept_until_they_are_cleared(kctl, tmp_path, machine):
+    with socket.create_server(('127.0.0.1', 0)) as taken:
+        ports = f'{taken.getsockname()[1]}:80'
+        assert f'is taken by process {os.getpid()}' in kctl(f'cluster up {PRIVATE} --publish {ports}').err
+    ports = f'{free_port()}:80'
+    assert kctl(f'cluster up {PRIVATE} --publish {ports}@loadbalancer --mount .:/src:ro').flags
+    assert f'--publish {ports} --node-mounts {tmp_path}:/src:ro' in kctl('cluster up').flags['node-2']
+    assert not re.search('--publish|--node-mounts', kctl('cluster up --publish= --mount=').flags['node-2'])
+
+
+def test_the_users_own_file_sets_the_defaults_of_new_clusters_only(kctl, tmp_path, machine, monkeypatch):
+    def ranges(line):
+        return re.findall(r'--cluster-cidr (\S+)', kctl(f'cluster up --stores 1 --nodes 1 {line}').flags['node-1'])
+
+    monkeypatch.setenv('XDG_CONFIG_HOME', str(tmp_path))
+    assert ranges('--data-dir old') == []
+    touch(tmp_path, 'kubeling/kubeling.yaml')
+    (tmp_path / 'kubeling/kubeling.yaml').write_text('pod-network: private\ncluster-cidr: 10.7.0.0/16')
+    assert ranges('--data-dir new') == ['10.7.0.0/16']
+    assert ranges('--data-dir old') == ranges('--data-dir other --pod-network loopback') == []
+    (tmp_path / 'kubeling/kubeling.yaml').write_text('nodes: 3')
+    assert 'unknown key nodes; it may have pod-network' in kctl('cluster up').err

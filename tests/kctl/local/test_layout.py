@@ -291,6 +291,8 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'machine_programs': 'refuse', 'taints': ('a:NoSchedule',), 'disable_agent': True, 'backup_keep': 3}
         | {f'backup_{name}': name for name in ('schedule', 'dir', 'passphrase_file', 'copy_dir', 'command')},
         {'without': ('scheduler',)},
+        {'pod_network': 'private', 'pod_range': '10.1.0.0/16', 'service_range': '10.2.0.0/16'}
+        | {'published': ('8080:80',), 'mounts': ('/a:/b',)},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))

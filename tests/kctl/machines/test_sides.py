@@ -143,6 +143,7 @@ def test_a_roster_of_the_first_version_opens_and_allows_machine_programs(tmp_pat
     first = {'epoch': 5, 'serial': 2, 'name': 'c', 'port_base': 6440, 'authority': '', 'keys': '', 'removed': ['u']}
     (tmp_path / 'roster.json').write_text(json.dumps(first))
     read = Roster.load(Layout(tmp_path), Env.real())
-    assert read.model_dump() == first | {'servers': {}, 'signals': {}, 'machine_programs': 'allow'}
+    network = {'pod_network': 'loopback', 'pod_range': '', 'service_range': ''}
+    assert read.model_dump() == first | {'servers': {}, 'signals': {}, 'machine_programs': 'allow'} | network
     read.save(Layout(tmp_path), Env.real())
     assert Roster.load(Layout(tmp_path), Env.real()) == read
