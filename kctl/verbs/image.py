@@ -21,7 +21,7 @@ from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.suggestions import Commands
 from knode.images.archive import ArchivedImage, open_archive
 from knode.images.reference import parse
-from knode.images.registry.manifests import wrong_platform
+from knode.images.registry.manifests import best
 from knode.node.errors import ImageError, os_text
 
 ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
@@ -148,7 +148,7 @@ def _row(item: Obj) -> tuple[str, ...]:
 def _by_name(images: Sequence[ArchivedImage], name: str | None) -> list[list[ArchivedImage]]:
     """The platforms of each image, with full names."""
     if name:
-        distinct = {(image.config.platform, image.digest or image.config_text) for image in images}
+        distinct = {(image.platform, image.digest or image.config_text) for image in images}
         if len(distinct) > len({platform for platform, _ in distinct}):
             raise ImageError('--name needs an archive with a single image')
         images = [replace(image, names=(name,)) for image in images]
@@ -166,9 +166,13 @@ def _by_name(images: Sequence[ArchivedImage], name: str | None) -> list[list[Arc
 
 
 def _load(platforms: Sequence[ArchivedImage], node: Node) -> None:
-    image = next((image for image in platforms if image.config.platform == f'linux/{node.architecture}'), None)
-    if image is None:
-        raise wrong_platform([image.config.platform for image in platforms], node.architecture)
+    try:
+        image = best(((image.platform, image) for image in platforms), node.architecture)
+    except ImageError:
+        if len(platforms) > 1:
+            raise
+        [image] = platforms
+        warn(f'Warning: {image.names[0]} says that it is for {image.platform}; {node.name} is {node.architecture}')
     missing = node.http.call('POST', f'{node.path}/missing', body=image.config_text)['missing']
     layers = [layer for index, layer in enumerate(image.layers) if index in missing]
     upload = {

@@ -60,6 +60,8 @@ class ArchivedImage:
     config_text: bytes
     config: ImageConfig
     layers: tuple[Member, ...]
+    platform: str
+    """What its entry in an index names, or else its configuration."""
 
 
 Lookup = Callable[[str], Member | None]
@@ -154,10 +156,15 @@ class _Contents:
         manifest = manifests.manifest(document)
         layers = [_path(layer) for layer in manifest.layers]
         if manifest.config.media_type in manifests.CONFIGS and (not depth or all(map(self.lookup, layers))):
-            yield self._image(names, digest, self._verified(manifest.config), layers)
+            yield self._image(
+                names, digest, self._verified(manifest.config), layers, manifests.platform_of_entry(entry)
+            )
 
-    def _image(self, names: tuple[str, ...], digest: str, config: bytes, layers: list[str]) -> ArchivedImage:
-        return ArchivedImage(names, digest, config, manifests.config(config), tuple(map(self._member, layers)))
+    def _image(
+        self, names: tuple[str, ...], digest: str, text: bytes, layers: list[str], platform: str = ''
+    ) -> ArchivedImage:
+        config = manifests.config(text)
+        return ArchivedImage(names, digest, text, config, tuple(map(self._member, layers)), platform or config.platform)
 
     def _verified(self, blob: Descriptor) -> bytes:
         text = self._read(_path(blob))

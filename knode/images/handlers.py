@@ -113,7 +113,7 @@ class ImageHandlers:
 
     async def _missing(self, request: web.Request) -> web.Response:
         config = manifests.config(await _read(request, request.content_length or 0))
-        manifests.check_runnable(config, len(config.diff_ids), self._registry.place.architecture)
+        manifests.check_runnable(config, len(config.diff_ids))
         installer, chain = await self._registry.installer(), manifests.chain_ids(config.diff_ids)
         await installer.store.verify(chain)
         return web.json_response({'missing': installer.missing(chain)})
@@ -122,7 +122,7 @@ class ImageHandlers:
         upload = Upload.model_validate_json(await _read(request, int(request.query.get('header', 0))))
         text, references = upload.config.encode(), [parse(name) for name in upload.names]
         config = manifests.config(text)
-        manifests.check_runnable(config, len(upload.sizes), self._registry.place.architecture)
+        manifests.check_runnable(config, len(upload.sizes))
         chain = manifests.chain_ids(config.diff_ids)
         image = StoredImage(manifests.digest_of(text), config, chain, len(text) + sum(upload.sizes), loaded=True)
         installer, progress = await self._registry.installer(), Progress()

@@ -33,7 +33,7 @@ class Manners:
     moved_to: str = ''
     """Base URL of another registry that all requests are redirected to."""
     answers: list[tuple[int, dict[str, str]]] = field(default_factory=list)
-    """Status and headers of the next answers, whatever is asked for."""
+    """Status and headers of the next answers, whatever is asked for. Status 0 closes the connection instead."""
 
 
 class RegistryServer:
@@ -81,6 +81,9 @@ class _Handler(BaseHTTPRequestHandler):
         registry.requests.append((self.path, dict(self.headers)))
         if manners.answers:
             status, headers = manners.answers.pop(0)
+            if not status:
+                self.close_connection = True
+                return None
             return self._answer(status, b'{"errors":[{"code":"BUSY","message":"not now"}]}', headers)
         if self.path.startswith('/token'):
             return self._token()

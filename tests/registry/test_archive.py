@@ -33,7 +33,7 @@ def entries(data):
 
 def read(path):
     with open_archive(path) as images:
-        return [(i.names, i.config.platform, [b''.join(layer.chunks()) for layer in i.layers]) for i in images]
+        return [(i.names, i.platform, [b''.join(layer.chunks()) for layer in i.layers]) for i in images]
 
 
 def write(tmp_path, files, form):
@@ -168,3 +168,10 @@ def test_a_fuzzed_stream_yields_valid_entries_or_a_refusal():
             assert b'\0' not in entry.name + entry.link, seed
             assert 0 <= entry.uid < 1 << 32, seed
     assert min(outcomes['read'], outcomes['refused']) > len(SEEDS) // 10
+
+
+def test_the_platform_of_an_archived_image_is_that_of_its_entry(tmp_path):
+    content = Content()
+    index = content.index('app', '', {'linux/arm64': content.image('app', '', LAYERS)})
+    [(_, platform, _)] = read(write(tmp_path, oci_layout(content, index, {}), ''))
+    assert platform == 'linux/arm64'

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import base64
 import json
+import random
 
 import pytest
 
 from knode.images.reference import parse
-from knode.images.registry.hosts import Hosts, proxy_of
+from knode.images.registry.hosts import Hosts
 from knode.images.registry.keyring import Login, of_config, of_secrets
+from knode.images.registry.manifests import check_runnable, config
 from knode.images.registry.tokens import Challenge, challenges
-from knode.node.errors import InvalidImageName
+from knode.node.errors import ImageError, InvalidImageName
 
 SHA = 'sha256:' + '1' * 64
 
@@ -119,16 +121,40 @@ def test_mirrors_come_first_and_only_local_and_named_hosts_do_without_tls():
     }
 
 
-def test_proxies_of_the_environment_are_used_except_for_this_machine(monkeypatch):
-    monkeypatch.setenv('HTTPS_PROXY', 'http://proxy.lan:3128')
-    monkeypatch.setenv('NO_PROXY', 'inside.lan')
-    found = [proxy_of(e.url) for host in ('ghcr.io', 'x.inside.lan') for e in Hosts().endpoints(host)]
-    assert found == ['http://proxy.lan:3128', None]
-    assert proxy_of(Hosts.of({'a': 'https://127.0.0.1:5000'}, []).endpoints('a')[0].url) is None
-
-
 def test_several_authentication_challenges_may_stand_in_one_header():
     header = 'Basic realm="a, b", Bearer realm="https://auth.io/token",service=s,scope="repository:x:pull,push"'
     assert challenges([header, 'Negotiate']) == [
         Challenge('basic', 'a, b'), Challenge('bearer', 'https://auth.io/token', 's', 'repository:x:pull,push'),
     ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ('header', 'found'),
+    [
+        ('Basic', Challenge('basic')),
+        (r'BEARER x-1="a, Basic b=\"", Realm = "https://t/\"q"', Challenge('bearer', 'https://t/"q')),
+    ],
+)
+def test_a_challenge_may_lack_parameters_or_have_escaped_quotes(header, found):
+    assert challenges([header]) == [found]
+
+
+def test_any_text_is_parsed_as_challenges_without_an_error():
+    chance, parts = random.Random(1), ('Basic', 'Bearer', 'realm', 'scheme', '=', '"', '\\', ',', ' ', 'é')
+    found = [c for _ in range(2000) for c in challenges([''.join(chance.choices(parts, k=12))])]
+    assert {c.scheme for c in found} == {'basic', 'bearer'}
+
+
+def configuration(**fields):
+    return config(json.dumps({'rootfs': {'diff_ids': [SHA]}, **fields}).encode())
+
+
+def test_a_configuration_is_read_in_any_case_and_without_variables_that_have_no_value():
+    found = configuration(Config={'cmd': ['x'], 'workingDir': '/w', 'ENV': ['A=', 'B', '=c'], 'volumes': {'/v': {}}})
+    assert (found.cmd, found.cwd, found.env, found.volumes) == (('x',), '/w', {'A': ''}, ('/v',))
+
+
+def test_an_image_needs_no_platform_but_must_not_be_for_windows():
+    check_runnable(configuration(), 1)
+    with pytest.raises(ImageError, match=r'no match for platform .* windows/amd64'):
+        check_runnable(configuration(os='windows', architecture='amd64'), 1)

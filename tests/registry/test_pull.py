@@ -22,7 +22,7 @@ from knode.images.registry.keyring import Keyring, Login
 from knode.images.registry.tokens import basic
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 from tests.registry.conftest import Node
-from tests.registry.content import DOCKER_MANIFEST, Entry, digest_of
+from tests.registry.content import DOCKER_MANIFEST, Entry, digest_of, tar
 from tests.registry.server import RegistryServer
 
 pytestmark = pytest.mark.needs('userns')
@@ -67,11 +67,18 @@ async def test_the_image_of_this_platform_is_chosen_from_an_index(node, served):
     assert pulled.digests == (f'{served.address}/app@{index["digest"]}',)
 
 
-@pytest.mark.parametrize('indexed', [True, False])
-async def test_an_image_for_other_platforms_alone_is_refused_in_known_words(node, served, indexed):
-    there = served.content.image('app', '1', FILES, architecture='arm64')
-    if indexed:
-        served.content.index('app', '1', {'linux/arm64': there})
+@pytest.mark.parametrize('entry', ['linux/amd64', 'Linux/x86_64', 'linux/386', None])
+async def test_the_processor_in_an_images_configuration_does_not_count(node, served, entry):
+    image = served.content.image('app', '1', FILES[:1], architecture='arm64')
+    if entry:
+        served.content.index('app', '1', {'linux/s390x': {'digest': digest_of(b''), 'size': 0}, entry: image})
+    assert list(node.files(await node.pull(f'{served.address}/app:1'))) == ['a']
+
+
+@pytest.mark.parametrize('labelled', [True, False])
+async def test_an_index_for_other_platforms_alone_is_refused_in_known_words(node, served, labelled):
+    there = served.content.image('app', '', FILES, architecture='arm64')
+    served.content.index('app', '1', {'linux/arm64' if labelled else '/': there})
     with pytest.raises(ImageError) as e:
         await node.pull(f'{served.address}/app:1')
     name = f'{served.address}/app:1'
@@ -163,6 +170,35 @@ async def test_a_busy_registry_is_retried_after_its_retry_after_time(node, serve
     await node.pull(f'{served.address}/app:1')
     assert time.monotonic() - began >= 1
     assert served.asked('manifests') == ['1', '1', '1']
+
+
+async def test_a_request_whose_connection_is_cut_is_repeated(node, served):
+    served.content.image('app', '1', FILES[:1])
+    served.manners.answers = [(0, {})] * 3
+    assert list(node.files(await node.pull(f'{served.address}/app:1'))) == ['a']
+
+
+async def test_a_token_service_gets_each_scope_and_may_redirect_without_passing_the_login_on(node, served):
+    served.content.image('app', '1', FILES[:1])
+    with RegistryServer() as other:
+        challenge = f'Bearer realm="http://{served.address}/token",scope="repository:a:pull repository:b:pull"'
+        moved = {'Location': f'http://{other.address}/token?scope=a'}
+        served.manners.auth, served.manners.answers = 'token', [(401, {'WWW-Authenticate': challenge}), (302, moved)]
+        await node.pull(f'{served.address}/app:1', ring(served))
+    (path, asked), [(_, followed)] = served.requests[1], other.requests
+    assert URL(path).query.getall('scope') == ['repository:a:pull', 'repository:b:pull']
+    assert ('Authorization' in asked, 'Authorization' in followed) == (True, False)
+
+
+async def test_a_layer_that_a_mirror_lacks_comes_from_the_registry(tmp_path, served):
+    progress = Progress()
+    with RegistryServer() as mirror:
+        for registry in (served, mirror):
+            registry.content.image('app', '1', FILES, packing='')
+        del mirror.content.blobs[digest_of(tar(FILES[1]))]
+        async with Node(tmp_path, hosts=Hosts.of({served.address: f'http://{mirror.address}'}, [])) as node:
+            assert sorted(node.files(await node.pull(f'{served.address}/app:1', progress=progress))) == ['a', 'b']
+    assert (progress.done, progress.unpacked) == (progress.total, progress.layers)
 
 
 async def test_a_long_retry_after_is_left_to_the_back_off_of_the_pod(node, served):

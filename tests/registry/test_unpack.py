@@ -7,6 +7,7 @@ import json
 import os
 import stat
 import tarfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -101,10 +102,17 @@ async def test_nothing_is_written_outside_of_the_store(any_node, served, tmp_pat
         await unpacked(any_node, served, [inside, hard('secret', f'{outside}/secret')])
 
 
+async def test_a_link_may_lead_to_a_missing_directory_and_a_pax_record_may_be_empty(node, served):
+    entries = [replace(link('var/run', '../run'), mtime=7), Entry('var/run/app/pid', pax={'mtime': '', 'uid': ''})]
+    files, [root] = await unpacked(node, served, entries)
+    assert list(files) == ['run/app/pid']
+    assert (root / 'var/run').lstat().st_mtime == 7
+
+
 async def test_device_nodes_are_left_out(any_node, served):
     disk = Entry('dev/sda', kind=tarfile.BLKTYPE, device=(8, 0))
     null = Entry('dev/null', kind=tarfile.CHRTYPE, device=(1, 3))
-    _, [root] = await unpacked(any_node, served, [disk, null, Entry('a')])
+    _, [root] = await unpacked(any_node, served, [disk, null, hard('dev/too', './dev/null'), Entry('a')])
     assert sorted(p.name for p in root.rglob('*')) == ['a', 'dev']
 
 

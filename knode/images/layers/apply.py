@@ -31,7 +31,7 @@ class Applied:
     devices: int = 0
     """Device nodes, which are skipped. The runtime provides /dev."""
     unmapped: int = 0
-    """Entries whose owner this node has no id for; they belong to root."""
+    """Entries whose user or group this node has no id for; root takes its place."""
 
 
 @dataclass(slots=True)
@@ -44,6 +44,7 @@ class Applier:
     _made: set[bytes] = field(default_factory=set)
     """Paths of this layer, with their parents."""
     _emptied: set[bytes] = field(default_factory=set)
+    _devices: set[bytes] = field(default_factory=set)
     _directories: dict[bytes, float] = field(default_factory=dict)
     """The directories' modification times. They are set last, because every new entry changes them."""
     _parent: bytes = b''
@@ -53,7 +54,7 @@ class Applier:
         """Apply all entries of a layer. Raises LayerError, OSError."""
         for entry in reader:
             self._count(entry.size)
-            path = os.path.normpath(b'/' + entry.name).replace(b'//', b'/')
+            path = _absolute(entry.name)
             parent, base = os.path.split(path)
             if not base and entry.kind != tar.DIRECTORY:
                 raise LayerError('an entry replaces the root directory')
@@ -81,13 +82,20 @@ class Applier:
         while path not in self._made:
             self._made.add(path)
             path = os.path.dirname(path)
+        missing = self._missing(directory)
+        if missing and os.path.islink(missing[0]):  # it leads to a directory that is yet to be made
+            missing = self._missing(os.path.realpath(directory))
+        for path in missing:
+            os.mkdir(path, 0o755)
+
+    def _missing(self, directory: bytes) -> list[bytes]:
+        """The directory and its parents, as far as they are no directories yet, from the top."""
         missing = []
         while not os.path.isdir(directory):
             self._count(0)
             missing.append(directory)
             directory = os.path.dirname(directory)
-        for path in reversed(missing):
-            os.mkdir(path, 0o755)
+        return missing[::-1]
 
     def _remove(self, parent: bytes, base: bytes) -> None:
         if base == OPAQUE:
@@ -110,7 +118,10 @@ class Applier:
                 self._empty(entry.path)
 
     def _make(self, path: bytes, entry: tar.Entry, reader: tar.TarReader) -> None:
-        if entry.kind in {tar.CHARACTER, tar.DEVICE}:
+        if entry.kind in {tar.CHARACTER, tar.DEVICE} or (
+            entry.kind == tar.HARD_LINK and _absolute(entry.link) in self._devices
+        ):
+            self._devices.add(path)
             self.done.devices += 1
             return
         try:
@@ -139,7 +150,7 @@ class Applier:
             case tar.LINK:
                 os.symlink(entry.link, path)
             case tar.HARD_LINK:
-                os.link(os.path.normpath(b'/' + entry.link), path, follow_symlinks=False)
+                os.link(_absolute(entry.link), path, follow_symlinks=False)
             case tar.FIFO:
                 os.mkfifo(path)
             case _:
@@ -147,21 +158,32 @@ class Applier:
 
     def _set_metadata(self, path: bytes, entry: tar.Entry) -> None:
         """Set the owner first, then the rest, because chown clears set-uid bits and file capabilities."""
-        if self.own:
-            try:
-                os.chown(path, entry.uid, entry.gid, follow_symlinks=False)
-            except OSError as e:
-                if e.errno not in {errno.EINVAL, errno.EOVERFLOW}:
-                    raise
-                self.done.unmapped += 1
-        if entry.kind == tar.LINK:
-            return
-        os.chmod(path, entry.mode)
+        if self.own and not _chown(path, entry.uid, entry.gid):
+            self.done.unmapped += 1
+            if not _chown(path, entry.uid, -1):
+                _chown(path, -1, entry.gid)
+        if entry.kind != tar.LINK:
+            os.chmod(path, entry.mode)
         for name, value in entry.xattrs.items():
             if name.startswith(KEPT_XATTRS) and not name.startswith(OVERLAY_XATTRS):
                 _set_xattr(path, name, value)
         if entry.kind != tar.DIRECTORY:
             _set_time(path, entry.mtime)
+
+
+def _absolute(name: bytes) -> bytes:
+    return os.path.normpath(b'/' + name).replace(b'//', b'/')
+
+
+def _chown(path: bytes, uid: int, gid: int) -> bool:
+    """Give a file its owner. Returns False if this node lacks one of the ids."""
+    try:
+        os.chown(path, uid, gid, follow_symlinks=False)
+    except OSError as e:
+        if e.errno not in {errno.EINVAL, errno.EOVERFLOW}:
+            raise
+        return False
+    return True
 
 
 def _write(file: int, data: bytes) -> None:

@@ -158,17 +158,17 @@ def _entry(block: bytes) -> Entry:
 
 
 def _extend(entry: Entry, more: dict[bytes, bytes]) -> None:
-    """Apply the values of extended headers."""
+    """Apply the values of extended headers. An empty one keeps that of the entry's own header."""
     if entry.kind == b'S' or any(key.startswith(b'GNU.sparse.') for key in more):
         raise LayerError('the archive has a sparse file, which is not supported')
     if not more:
         return
-    entry.name, entry.link = more.get(b'path', entry.name), more.get(b'linkpath', entry.link)
+    entry.name, entry.link = more.get(b'path') or entry.name, more.get(b'linkpath') or entry.link
     try:
         entry.size, entry.uid, entry.gid = (
-            int(more.get(key, now)) for key, now in ((b'size', entry.size), (b'uid', entry.uid), (b'gid', entry.gid))
+            int(more.get(key) or now) for key, now in ((b'size', entry.size), (b'uid', entry.uid), (b'gid', entry.gid))
         )
-        entry.mtime = float(more.get(b'mtime', entry.mtime))
+        entry.mtime = float(more.get(b'mtime') or entry.mtime)
     except ValueError:
         raise LayerError('an entry has a damaged PAX header') from None
     entry.xattrs = {key.removeprefix(_XATTR): value for key, value in more.items() if key.startswith(_XATTR)}

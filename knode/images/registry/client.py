@@ -7,8 +7,9 @@ Source: distribution/distribution docs/spec/api.md; containerd core/remotes/dock
 from __future__ import annotations
 
 import asyncio
+import errno
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
 import aiohttp
@@ -18,18 +19,19 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.http import read_prefix
-from knode.images.registry.hosts import Endpoint, Hosts, is_local, proxy_of
+from knode.images.registry.hosts import Endpoint, Hosts, is_local
 from knode.images.registry.keyring import TOKEN_USER, Keyring, Login
+from knode.images.registry.proxies import SOCKS, proxy_of
 from knode.images.registry.tokens import Challenge, basic, challenges
 from knode.node.errors import RegistryRefused, RegistryUnreachable
 
 log = structlog.get_logger('knode.images')
 
 TRIES_MAX = 4
-"""Attempts of a request that gets a BUSY status."""
+"""Attempts of a request that gets a BUSY status, or whose connection breaks before the answer."""
 PAUSE_S, PAUSE_MAX_S = 0.5, 10.0
 """The first pause, doubled each time; the longest that `Retry-After` imposes on a pull that is under way."""
-REDIRECTS_MAX = 5
+REDIRECTS_MAX = 10
 ANSWER_BYTES_MAX = 64 * 1024
 """Limit of a token or an error body."""
 CONNECT_S, SILENCE_S = 15.0, 60.0
@@ -71,9 +73,13 @@ class Repository:
             url = url.with_query(ns=self.endpoint.stands_for)
         for attempt in range(TRIES_MAX):
             try:
-                answer = await self._follow(method, url, headers)
+                answer = await self._follow(url, lambda to: self._authorized(method, to, headers))
             except ValueError as e:
                 raise RegistryRefused(f'{self.endpoint.url} sent an invalid URL or token: {e}') from e
+            except RegistryUnreachable as e:
+                if attempt == TRIES_MAX - 1 or not _was_cut(e.__cause__):
+                    raise
+                continue
             if answer.status < 300:
                 return answer
             refused = await _refusal(answer, url)
@@ -127,14 +133,17 @@ class Repository:
         self._check_target(url)
         if login is not None and (asker.scheme, url.scheme) == ('https', 'http'):
             raise RegistryRefused(f'{asker.origin()} wants the login sent to {url.origin()}, which is not HTTPS')
-        scope = challenge.scope or f'repository:{self._name}:pull'
-        query = {'service': challenge.service, 'scope': scope} if challenge.service else {'scope': scope}
+        scopes = challenge.scope.split() or [f'repository:{self._name}:pull']
+        service = {'service': challenge.service} if challenge.service else {}
         if login is not None and login.username == TOKEN_USER:
             grant = {'grant_type': 'refresh_token', 'refresh_token': login.password, 'client_id': USER_AGENT}
-            answer = await self._send('POST', url, {}, query | grant)
+            answer = await self._send('POST', url, {}, service | grant | {'scope': ' '.join(scopes)})
         else:
             headers = {'Authorization': basic(login)} if login is not None else {}
-            answer = await self._send('GET', url.update_query(query), headers)
+            answer = await self._follow(
+                url.update_query({**service, 'scope': scopes}),
+                lambda to: self._send('GET', to, headers if to.origin() == url.origin() else {}),
+            )
         if answer.status != 200:
             raise await _refusal(answer, url, 'failed to fetch oauth token: ')
         try:
@@ -143,10 +152,12 @@ class Repository:
         except (ValueError, KeyError, AttributeError):
             raise RegistryRefused(f'{url} gave no token') from None
 
-    async def _follow(self, method: str, url: URL, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
+    async def _follow(
+        self, url: URL, send: Callable[[URL], Awaitable[aiohttp.ClientResponse]]
+    ) -> aiohttp.ClientResponse:
         origin = url.origin()
         for _ in range(REDIRECTS_MAX):
-            answer = await self._authorized(method, url, headers)
+            answer = await send(url)
             if answer.status not in _MOVED or 'Location' not in answer.headers:
                 return answer
             url = url.join(URL(answer.headers['Location'], encoded=True))
@@ -169,14 +180,25 @@ class Repository:
     async def _send(
         self, method: str, url: URL, headers: Mapping[str, str], form: Mapping[str, str] | None = None
     ) -> aiohttp.ClientResponse:
+        proxy = proxy_of(url)
         try:
             return await self._web.http.request(
                 method, url, headers={**_HEADERS, **headers}, data=form, allow_redirects=False, timeout=_TIMEOUT,
-                proxy=proxy_of(url),
+                proxy=proxy if proxy and proxy.scheme not in SOCKS else None,
             )  # fmt: skip
         except (aiohttp.ClientError, TimeoutError) as e:
-            text = f'failed to do request: {method.title()} "{url.with_query(None)}": {str(e) or type(e).__name__}'
+            text = f'failed to do request: {method.title()} "{url.with_query(None)}": {_failure(e)}'
             raise RegistryUnreachable(text) from e
+
+
+def _failure(error: BaseException) -> str:
+    if isinstance(error, aiohttp.ClientHttpProxyError):  # its own text has the proxy's URL, with the password
+        return f'the proxy answered {error.status} {error.message}'
+    return str(error) or type(error).__name__
+
+
+def _was_cut(error: BaseException | None) -> bool:
+    return isinstance(error, aiohttp.ServerDisconnectedError) or getattr(error, 'errno', 0) == errno.ECONNRESET
 
 
 def _is_inner(url: URL) -> bool:

@@ -1,11 +1,10 @@
-"""The endpoints of a registry: its mirrors, whether plain HTTP is allowed, and the proxy."""
+"""The endpoints of a registry: its mirrors, and whether plain HTTP is allowed."""
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from urllib.request import getproxies, proxy_bypass
 
 from yarl import URL
 
@@ -53,11 +52,3 @@ def is_local(host: str) -> bool:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return host == 'localhost'
-
-
-def proxy_of(url: URL) -> str | None:
-    """The proxy from HTTP_PROXY, HTTPS_PROXY and NO_PROXY. Loopback addresses never use one."""
-    host = url.host or ''
-    if is_local(host) or proxy_bypass(host):
-        return None
-    return getproxies().get(url.scheme)

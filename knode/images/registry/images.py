@@ -19,6 +19,7 @@ from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.installer import Installer, Progress
 from knode.images.registry.keyring import Keyring
+from knode.images.registry.proxies import speak_socks
 from knode.images.registry.puller import Puller
 from knode.images.registry.reach import Reach
 from knode.images.registry.records import Records, StoredImage
@@ -134,6 +135,8 @@ class RegistryImages:
     def _session(self) -> aiohttp.ClientSession:
         if self._http is None:
             self._http = session(self._env, auto_decompress=False, read_bufsize=READ_BYTES)
+            assert self._http.connector is not None
+            speak_socks(self._http.connector)
         return self._http
 
 

@@ -84,6 +84,7 @@ class Installer:
     async def _add_layers(self, incoming: Incoming, progress: Progress) -> None:
         await self.store.verify(incoming.image.chain)
         missing = self.missing(incoming.image.chain)
+        progress.done = progress.unpacked = 0  # a mirror may have failed half-way
         progress.layers, progress.total = len(missing), sum(incoming.sizes[index] for index in missing)
         try:
             async with asyncio.TaskGroup() as group:

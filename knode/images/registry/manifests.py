@@ -1,4 +1,7 @@
-"""Manifests and configurations of images, as OCI and Docker write them. Source: opencontainers/image-spec."""
+"""Manifests and configurations of images, as OCI and Docker write them.
+
+Source: opencontainers/image-spec; containerd core/images/image.go (Manifest) and containerd/platforms (Only).
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeVar
 
 import orjson
 
@@ -20,6 +23,10 @@ ACCEPTED = ', '.join((*INDEXES, *MANIFESTS))
 MANIFEST_BYTES_MAX = 4 << 20
 LAYERS_MAX = 127
 INDEX_DEPTH_MAX = 4
+T = TypeVar('T')
+ALSO_RUNS = {'amd64': '386', 'arm64': 'arm'}
+"""The 32-bit architecture that a processor takes if an image has nothing better."""
+_ALIASES = {'x86_64': 'amd64', 'x86-64': 'amd64', 'aarch64': 'arm64', 'i386': '386', 'armhf': 'arm', 'armel': 'arm'}
 _DIGEST = re.compile(r'sha256:[0-9a-f]{64}')
 
 
@@ -103,31 +110,35 @@ def is_index(document: Obj) -> bool:
     return 'manifests' in document and 'layers' not in document
 
 
-def choose(index: Obj, architecture: str) -> Descriptor:
-    """The entry for this platform, else one that names no platform. Raises ImageError."""
-    by_platform: dict[str, Obj] = {}
-    for entry in entries(index):
-        by_platform.setdefault(_platform(section(entry, 'platform')), entry)
-    chosen = by_platform.get(f'linux/{architecture}') or by_platform.get('')
-    if chosen is None:
-        raise wrong_platform(by_platform, architecture)
-    return Descriptor.of(chosen)
+def best(candidates: Iterable[tuple[str, T]], architecture: str) -> T:
+    """The first of the candidates whose platform suits this processor best. An empty one is last. Raises ImageError."""
+    by_platform: dict[str, T] = {}
+    for platform, candidate in candidates:
+        by_platform.setdefault(platform, candidate)
+    for platform in (f'linux/{architecture}', f'linux/{ALSO_RUNS.get(architecture)}', ''):
+        if platform in by_platform:
+            return by_platform[platform]
+    has = sorted(set(by_platform) - {'unknown/unknown'})  # it marks attestations
+    why = f'this node is linux/{architecture}, the image is for {", ".join(has) or "no platform"}'
+    raise ImageError(f'no match for platform in manifest: not found ({why})')
 
 
-def check_runnable(image: ImageConfig, layers: int, architecture: str) -> None:
-    """Raise ImageError if the image's platform or its number of layers is not supported here."""
-    if image.platform != f'linux/{architecture}':
-        raise wrong_platform([image.platform], architecture)
+def platform_of_entry(entry: Obj) -> str:
+    """The platform that an entry of an index names; empty if it names none."""
+    return _platform(section(entry, 'platform'))
+
+
+def check_runnable(image: ImageConfig, layers: int) -> None:
+    """Raise ImageError if the image's system or its number of layers is not supported.
+
+    Its processor is not checked: cross-built images often name the builder's, and binfmt_misc may run another one.
+    """
+    if image.platform.partition('/')[0] not in {'linux', ''}:
+        raise ImageError(f'no match for platform in manifest: not found (the image is for {image.platform})')
     if not 1 <= layers <= LAYERS_MAX:
         raise ImageError(f'the image has {layers} layers; a container needs 1 to {LAYERS_MAX}')
     if len(image.diff_ids) != layers:
         raise ImageError('the manifest and the configuration of the image name different numbers of layers')
-
-
-def wrong_platform(platforms: Iterable[str], architecture: str) -> ImageError:
-    has = sorted(set(platforms) - {'', 'unknown/unknown'})  # the latter marks attestations
-    why = f'this node is linux/{architecture}, the image is for {", ".join(has) or "no platform"}'
-    return ImageError(f'no match for platform in manifest: not found ({why})')
 
 
 def manifest(document: Obj) -> Manifest:
@@ -142,22 +153,28 @@ def manifest(document: Obj) -> Manifest:
 
 def config(text: bytes) -> ImageConfig:
     """Parse an image configuration. Raises ImageError."""
-    document = decode(text, 'configuration')
+    document = _folded(decode(text, 'configuration'))
     diff_ids = section(document, 'rootfs').get('diff_ids')
     if not isinstance(diff_ids, list) or not all(_DIGEST.fullmatch(str(d)) for d in diff_ids):
         raise ImageError('this is not a container image: its configuration names no layers')
-    of = section(document, 'config')
+    of = _folded(section(document, 'config'))
+    pairs = (pair.partition('=') for pair in _texts(of.get('env')))
     return ImageConfig(
         tuple(diff_ids),
         _platform(document),
-        entrypoint=_texts(of.get('Entrypoint')),
-        cmd=_texts(of.get('Cmd')),
-        env=dict(pair.partition('=')[::2] for pair in _texts(of.get('Env'))),
-        cwd=str(of.get('WorkingDir') or ''),
-        user=str(of.get('User') or ''),
-        stop_signal=str(of.get('StopSignal') or ''),
-        volumes=tuple(of['Volumes']) if isinstance(of.get('Volumes'), dict) else (),
+        entrypoint=_texts(of.get('entrypoint')),
+        cmd=_texts(of.get('cmd')),
+        env={name: value for name, equals, value in pairs if name and equals},
+        cwd=str(of.get('workingdir') or ''),
+        user=str(of.get('user') or ''),
+        stop_signal=str(of.get('stopsignal') or ''),
+        volumes=tuple(section(of, 'volumes')),
     )
+
+
+def _folded(document: Obj) -> Obj:
+    """Go reads the names of fields in any case, so configurations that were written by hand have `cmd` for `Cmd`."""
+    return {name.lower(): value for name, value in document.items()}
 
 
 def chain_ids(diff_ids: Sequence[str]) -> tuple[str, ...]:
@@ -169,7 +186,8 @@ def chain_ids(diff_ids: Sequence[str]) -> tuple[str, ...]:
 
 
 def _platform(document: Obj) -> str:
-    return f'{document["os"]}/{document.get("architecture")}' if document.get('os') else ''
+    system, processor = (str(document.get(key) or '').lower() for key in ('os', 'architecture'))
+    return f'{system or "linux"}/{_ALIASES.get(processor, processor)}' if system or processor else ''
 
 
 def _texts(found: Any) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Pulls an image: tries each mirror and login until one has the manifest, then downloads the layers from there."""
+"""Pulls an image: tries each mirror and login until one has given the manifest and all layers."""
 
 from __future__ import annotations
 
@@ -41,8 +41,9 @@ class Puller:
             raise ImageError(f'{prefix}{e.strerror}') from e
 
     async def _pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> StoredImage:
-        """Try each endpoint. If all fail, report the last refusal, which says more than a failed connection."""
+        """Try each endpoint. If all fail, report the one that got furthest: a download, a refusal, a connection."""
         prefix = f'failed to resolve reference "{reference}": '
+        broken: ImageError | None = None
         refused, unreachable = None, ''
         for repository in self._repositories(reference, keyring):
             try:
@@ -55,8 +56,11 @@ class Puller:
                 self.installer.records.remember(reference)
                 refused = e.within(f'{prefix}{reference}: ')
             else:
-                return await self._download(repository, reference, resolved, progress)
-        raise refused or RegistryUnreachable(f'{prefix}{unreachable}')
+                try:
+                    return await self._download(repository, reference, resolved, progress)
+                except (RegistryRefused, RegistryUnreachable) as e:
+                    broken = e
+        raise broken or refused or RegistryUnreachable(f'{prefix}{unreachable}')
 
     def _repositories(self, reference: Reference, keyring: Keyring) -> Iterator[Repository]:
         for endpoint in self.web.hosts.endpoints(reference.host):

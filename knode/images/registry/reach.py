@@ -1,15 +1,17 @@
-"""Decides within a second whether a registry is reachable, and remembers a failure for a minute."""
+"""Decides quickly whether a registry is reachable, and remembers a failure for a minute."""
 
 from __future__ import annotations
 
 import asyncio
-
-from yarl import URL
+import socket
 
 from kcore.env import Env
-from knode.images.registry.hosts import Endpoint, Hosts, proxy_of
+from kcore.tasks import start
+from knode.images.registry.hosts import Endpoint, Hosts
+from knode.images.registry.proxies import proxy_of
 
-DECIDE_S = 1.0
+LOOKUP_S, CONNECT_S = 2.0, 3.0
+"""A machine without a network fails the lookup. One that passes it gets time for a lost packet."""
 REMEMBERED_S = 60.0
 
 
@@ -24,21 +26,41 @@ class Reach:
         until, why = self._unreachable.get(host, (0.0, ''))
         if self._env.clock.monotonic() < until:
             return why
-        endpoints, deadline = self._hosts.endpoints(host), self._env.clock.monotonic() + DECIDE_S
-        for tried, endpoint in enumerate(endpoints):
-            why = await self._try(endpoint, (deadline - self._env.clock.monotonic()) / (len(endpoints) - tried))
-            if not why:
+        for endpoint in self._hosts.endpoints(host):
+            if not (why := await self._try(endpoint)):
                 return ''
         self._unreachable[host] = self._env.clock.monotonic() + REMEMBERED_S, why
         return why
 
-    async def _try(self, endpoint: Endpoint, timeout_s: float) -> str:
-        url = URL(proxy_of(endpoint.url) or endpoint.url)
-        host, port = url.host or '', url.port or 443
+    async def _try(self, endpoint: Endpoint) -> str:
+        proxy = proxy_of(endpoint.url)
+        url = proxy or endpoint.url
         try:
-            async with asyncio.timeout(timeout_s):
-                transport, _ = await self._env.net.connect(asyncio.Protocol, host, port)
-        except (OSError, TimeoutError) as e:
-            return f'registry {endpoint.host} cannot be reached: {str(e) or "no answer"}'
+            async with asyncio.timeout(LOOKUP_S):
+                found = await asyncio.get_running_loop().getaddrinfo(url.raw_host, url.port, type=socket.SOCK_STREAM)
+            async with asyncio.timeout(CONNECT_S):
+                why = await self._race([str(row[4][0]) for row in found], url.port or 0)
+        except OSError as e:
+            why = str(e) or 'no answer'
+        through = f' through proxy {proxy.host}:{proxy.port}' if proxy else ''
+        return why and f'registry {endpoint.host} cannot be reached{through}: {why}'
+
+    async def _race(self, addresses: list[str], port: int) -> str:
+        """Connect to all addresses at once: a pull, too, gets past one that drops packets. Returns the last failure."""
+        why = 'no address'
+        async with asyncio.TaskGroup() as group:
+            attempts = [start(group, f'reach {address}', self._connect(address, port)) for address in addresses]
+            for attempt in asyncio.as_completed(attempts):
+                if not (why := await attempt):
+                    break
+            for other in attempts:
+                other.cancel()
+        return why
+
+    async def _connect(self, address: str, port: int) -> str:
+        try:
+            transport, _ = await self._env.net.connect(asyncio.Protocol, address, port)
+        except OSError as e:
+            return str(e) or 'no answer'
         transport.close()
         return ''

@@ -26,12 +26,18 @@ class Resolved:
 async def resolve(repository: Repository, reference: Reference, architecture: str) -> Resolved:
     """Read an image's manifest and configuration for this architecture. Raises ImageError."""
     document, digest = await _document(repository, reference.target)
+    unlabelled = False
     for _ in range(manifests.INDEX_DEPTH_MAX):
         if manifests.is_index(document):
-            document, _digest = await _document(repository, manifests.choose(document, architecture).digest)
+            listed = ((manifests.platform_of_entry(entry), entry) for entry in manifests.entries(document))
+            entry = manifests.best(listed, architecture)
+            unlabelled = not manifests.platform_of_entry(entry)
+            document, _digest = await _document(repository, Descriptor.of(entry).digest)
     manifest = manifests.manifest(document)
     config = manifests.config(await _read(repository, f'blobs/{manifest.config.digest}', manifest.config))
-    manifests.check_runnable(config, len(manifest.layers), architecture)
+    if unlabelled:
+        config = manifests.best([(config.platform, config)], architecture)
+    manifests.check_runnable(config, len(manifest.layers))
     return Resolved(digest, manifest, config)
 
 

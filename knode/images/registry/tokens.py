@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from knode.images.registry.keyring import Login
 
-_SCHEME = re.compile(r'(?:^|,)\s*([A-Za-z]+)\s+(?=[A-Za-z_]+\s*=)')
-_PARAMETER = re.compile(r'([A-Za-z_]+)\s*=\s*(?:"([^"]*)"|([^\s,"]+))')
+_PART = re.compile(r'([\w-]+)(\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,]*)))?')
+"""Matches a scheme, or a parameter with its quoted or plain value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,16 +27,14 @@ class Challenge:
 
 
 def challenges(headers: Iterable[str]) -> list[Challenge]:
-    """Parse the values of WWW-Authenticate."""
-    found = []
-    for header in headers:
-        starts = list(_SCHEME.finditer(header))
-        for n, start in enumerate(starts):
-            text = header[start.end() : starts[n + 1].start() if n + 1 < len(starts) else None]
-            given = {m[1].lower(): m[2] or m[3] or '' for m in _PARAMETER.finditer(text)}
-            known = {k: given[k] for k in ('realm', 'service', 'scope', 'error') if k in given}
-            found.append(Challenge(start[1].lower(), **known))
-    return found
+    """Parse the values of WWW-Authenticate. Unknown schemes are left out."""
+    found: list[dict[str, str]] = []
+    for word, assigned, quoted, plain in _PART.findall(', '.join(headers)):
+        if not assigned:
+            found.append({'scheme': word.lower()})
+        elif found and word.lower() in {'realm', 'service', 'scope', 'error'}:
+            found[-1][word.lower()] = re.sub(r'\\(.)', r'\1', quoted) or plain
+    return [Challenge(**fields) for fields in found if fields['scheme'] in {'basic', 'bearer'}]
 
 
 def basic(login: Login) -> str:

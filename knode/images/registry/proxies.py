@@ -1,0 +1,85 @@
+"""The proxies of the environment, read as Go reads them, so that a setting for Docker and kubectl works here too.
+
+Source: golang.org/x/net/http/httpproxy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import os
+import ssl
+from typing import TYPE_CHECKING, Any
+
+import aiohttp
+from yarl import URL
+
+from knode.images.registry.hosts import is_local
+
+if TYPE_CHECKING:
+    from aiohttp.client_proto import ResponseHandler
+
+SOCKS = frozenset(('socks5', 'socks5h'))
+"""With either scheme the proxy resolves the names."""
+SOCKS_PORT = 1080
+
+
+def proxy_of(url: URL) -> URL | None:
+    """The proxy from HTTP_PROXY, HTTPS_PROXY and NO_PROXY, with its port. Loopback addresses never use one."""
+    text = _variable(f'{url.scheme}_proxy')
+    exempt = (entry.strip().lower() for entry in _variable('no_proxy').split(','))
+    if not text or is_local(url.host or '') or any(_exempts(entry, url) for entry in exempt if entry):
+        return None
+    try:
+        proxy = URL(text if '://' in text else f'http://{text}')
+        return proxy.with_port(proxy.port or SOCKS_PORT)
+    except ValueError:  # Go ignores it too
+        return None
+
+
+def _variable(name: str) -> str:
+    return os.environ.get(name.upper()) or os.environ.get(name, '')
+
+
+def _exempts(entry: str, url: URL) -> bool:
+    """Whether an entry of NO_PROXY matches: `*`, a network, an address, a domain, or `.domain` for those below it."""
+    name, colon, port = entry.rpartition(':')
+    if not colon or (':' in name and not name.endswith(']')):  # the colons are those of an IPv6 address
+        name, port = entry, ''
+    if port not in {'', str(url.port)}:
+        return False
+    host = url.raw_host or ''
+    try:
+        return ipaddress.ip_address(host) in ipaddress.ip_network(name.strip('[]'), strict=False)
+    except ValueError:
+        return name in {'*', host} or host.endswith('.' + name.removeprefix('*.').removeprefix('.'))
+
+
+def speak_socks(connector: aiohttp.BaseConnector) -> None:
+    """Make a connector use SOCKS proxies, which aiohttp does not know."""
+    directly = connector._create_connection
+
+    async def create(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
+        proxy = proxy_of(req.url)
+        if proxy is None or proxy.scheme not in SOCKS:
+            return await directly(req, traces, timeout)
+        async with asyncio.timeout(timeout.sock_connect):
+            return await _through(proxy, req, connector._factory())
+
+    connector._create_connection = create  # type: ignore[method-assign]
+
+
+async def _through(proxy: URL, request: aiohttp.ClientRequest, protocol: ResponseHandler) -> ResponseHandler:
+    from python_socks import ProxyError, ProxyType  # noqa: PLC0415 — few nodes have such a proxy
+    from python_socks.async_.asyncio import Proxy  # noqa: PLC0415
+
+    socks = Proxy(ProxyType.SOCKS5, proxy.host or '', proxy.port or 0, proxy.user, proxy.password, rdns=True)
+    tls: dict[str, Any] = {'ssl': request.ssl, 'server_hostname': request.host} if request.is_ssl() else {}
+    try:
+        sock = await socks.connect(request.host, request.port or 0)
+        await asyncio.get_running_loop().create_connection(lambda: protocol, sock=sock, **tls)
+    except ssl.CertificateError as e:
+        raise aiohttp.ClientConnectorCertificateError(request.connection_key, e) from e
+    except (OSError, ProxyError) as e:
+        raise aiohttp.ClientConnectionError(f'socks connect {proxy.host}:{proxy.port}: {e}') from e
+    return protocol
