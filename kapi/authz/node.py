@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from kapi.authz.masters import ALLOW
 from kapi.authz.union import NO_OPINION, Attributes, Decision
 from kapi.storage.cache import Cache
+from kcore.contracts import clusterdns
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.meta.objects import Obj, spec_of
@@ -121,6 +122,9 @@ class NodeAuthorizer:
         node = node_of(a.user.groups, a.user.name)
         if not node or a.path:
             return NO_OPINION
+        is_setting = (a.group, a.full_resource, a.namespace) == ('', 'configmaps', clusterdns.NAMESPACE)
+        if is_setting and a.name in clusterdns.CONFIGMAPS and a.verb in READ:
+            return ALLOW
         if a.group == '' and (a.resource in GRAPH or (a.resource == 'pods' and a.verb in READ)):
             return await self._related(a, node)
         if (a.group, a.resource) == ('coordination.k8s.io', 'leases'):

@@ -5,5 +5,7 @@ from __future__ import annotations
 DOMAIN = 'cluster.local'
 NAMESPACE, SERVICE = 'kube-system', 'kube-dns'
 PORT = 53
+CONFIGMAPS = ('coredns', 'coredns-custom')
+"""The ConfigMaps in NAMESPACE with the name servers' settings. Every node may read them."""
 ADDRESS_ANNOTATION = 'dns.kubeling.dev/address'
 """The Node annotation with the HOST:PORT at which its agent answers DNS queries."""

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from ipaddress import IPv4Address
-from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 from urllib.parse import urlsplit
 
@@ -20,17 +18,15 @@ from kclient.events import EventRecorder
 from kclient.informer import Informer, strip_managed_fields
 from kcore.config import split_address
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
-from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, DOMAIN, PORT
+from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
-from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, NODES
+from kcore.meta.gvk import ENDPOINTSLICES, NETWORKPOLICIES, NODES
 from kcore.meta.objects import labels_of
 from kcore.tasks import start_detached, start_restarting, stop
-from knode.network.dns.clusterset import ClusterSetZone
-from knode.network.dns.forward import Forwarder
-from knode.network.dns.server import DnsServer
-from knode.network.dns.zone import Sources, Zone, cluster_ip, named_addresses
+from knode.agent.names import NAMED_INDEX, NameService, Tasks
+from knode.network.dns.zone import named_addresses
 from knode.network.known import Known
 from knode.network.mesh.clusterset import PORT_OFFSET, ClusterSet
 from knode.network.mesh.peers import CARRIER_OFFSET
@@ -49,7 +45,6 @@ from knode.network.proxy.sockets import lowest_port, may_listen
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper, reference
-from knode.pods.volumes import etc
 from knode.pods.workers import Workers
 from knode.runtime.driver import LOCALHOST
 
@@ -58,11 +53,8 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger('knode.network')
 
-Tasks = dict[str, Callable[[], Awaitable[object]]]
 POD_PREFIX = 24
 """Length of a node's podCIDR while it has none yet."""
-ADDRESS_INDEX, NAMED_INDEX = 'cluster-ip', 'named-address'
-RESOLVER = Path('/etc/resolv.conf')
 PROXY = 'service proxy'
 DRAIN_S = 60.0
 """How long an agent that has handed over keeps its connections."""
@@ -146,7 +138,13 @@ class ServiceNetwork:
         keeper.annotations[ADDRESS_ANNOTATION] = config.dns_listen
         keeper.annotations[LOWEST_PORT_ANNOTATION] = str(lowest_port(keeper.address) or '') or None
         if config.dns_listen:
-            self._servers |= self._name_server(client, registry, *split_address(config.dns_listen))
+            names = NameService(
+                config, client, known, services=services, slices=self._slices, networks=networks, listeners=listeners,
+                registry=registry,
+            )  # fmt: skip
+            self._servers |= names.servers
+            self._tasks |= names.tasks
+            self._sources.append(names.namespaces)
 
     def _side(
         self, client: Client, pool: AddressPool, workers: Workers, *, pods: Informer, slices: Informer
@@ -221,55 +219,6 @@ class ServiceNetwork:
             log.warning('pods ask the name servers of the machine', err=f'{address}:{PORT}: {reason(e)}')
             return '', self._config.dns_listen or ''
         return address, f'{address}:{PORT}'
-
-    def _name_server(self, client: Client, registry: CollectorRegistry, host: str, port: int) -> Tasks:
-        watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
-        namespaces = self._known.mirror(watch)
-        services, slices = self._services.store, self._slices.store
-        services.add_indexer(ADDRESS_INDEX, cluster_ip)
-        sources = Sources(
-            service=services.get,
-            service_at=lambda ip: services.by_index(ADDRESS_INDEX, ip),
-            slices=lambda key: slices.by_index(SERVICE_INDEX, key),
-            slices_at=lambda ip: slices.by_index(NAMED_INDEX, ip),
-            namespace=lambda name: namespaces.store.get(name) is not None,
-        )
-        address = self._config.cluster_dns or host
-        zone = Zone(sources, DOMAIN, address, ClusterSetZone(services, slices, sources, address))
-        server = DnsServer(self._env, zone, Forwarder(self._servers_of_machine), registry)
-
-        async def serve() -> None:
-            """Serve only once the caches have synced, so that no existing name is denied."""
-            await self._synced()
-            await server.run(host, port, self._listeners)
-
-        self._sources.append(namespaces)
-        self._tasks['watch namespaces'] = watch.run
-        tasks: Tasks = {'name server': serve}
-        if self._networks is not None and self._config.cluster_dns:
-            tasks['name server of pods'] = partial(self._serve_names, self._networks, server)
-        return tasks
-
-    async def _serve_names(self, networks: PodNetworks, server: DnsServer) -> NoReturn:
-        """Serve DNS over UDP to pods with their own networks, where port 53 needs no privilege.
-
-        The proxy relays TCP.
-        """
-        await self._synced()
-        router = 0
-        while True:
-            router = await networks.router(router)
-            sock = await networks.listen(self._config.cluster_dns, PORT, kind=socket.SOCK_DGRAM)
-            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(server.datagrams, sock=sock)
-            try:
-                await networks.router(router)
-            finally:
-                transport.close()
-
-    def _servers_of_machine(self) -> list[str]:
-        disk = self._env.disk
-        text = disk.read(RESOLVER).decode(errors='replace') if disk.exists(RESOLVER) else ''
-        return [s for s in etc.parse(text)[0] if s != self._config.cluster_dns]
 
     def _facts(self) -> Facts:
         zone = labels_of(self._keeper.known_node() or {}).get(ZONE_LABEL, '')

@@ -1,10 +1,13 @@
-"""Forwards queries for external names, unchanged, to the machine's name servers."""
+"""Forwards queries for external names, unchanged, to the machine's name servers or to those of a stub domain."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import socket
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
+
+from knode.network.dns.corefile import MACHINE
 
 PORT = 53
 FORWARDS_MAX = 256
@@ -15,27 +18,49 @@ ROUNDS = 2
 """How often each name server is asked."""
 HEAD_BYTES = 12
 
+Connect = Callable[[str, int, socket.SocketKind], Awaitable[socket.socket]]
+"""Gives a non-blocking socket that is connected to an address and port. Raises OSError."""
+
 
 class Unanswered(Exception):
     """No server had an answer."""
 
 
-class Forwarder:
-    def __init__(self, servers: Callable[[], list[str]]) -> None:
-        """servers: returns entries like `address` or `address#port`. Each query calls it, as a machine may move."""
-        self._servers = servers
+async def from_machine(
+    host: str, port: int, kind: socket.SocketKind, sock: socket.socket | None = None
+) -> socket.socket:
+    """A `Connect` in the machine's network, or with the given socket."""
+    sock = sock or socket.socket(socket.AF_INET6 if ':' in host else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    try:
+        await asyncio.get_running_loop().sock_connect(sock, (host, port))
+    except BaseException:
+        sock.close()
+        raise
+    return sock
 
-    async def ask(self, query: bytes, *, stream: bool) -> bytes:
+
+class Forwarder:
+    def __init__(self, servers: Callable[[], list[str]], connect: Connect = from_machine) -> None:
+        """servers: returns entries like `address` or `address#port`. Each query calls it, as a machine may move.
+
+        connect: reaches the servers of stub domains, which may be in the cluster.
+        """
+        self._servers, self._connect = servers, connect
+
+    async def ask(self, query: bytes, *, stream: bool, servers: Sequence[str] = (MACHINE,)) -> bytes:
         """Forward a query and return the answer's bytes. stream: use TCP, as the client did. Raises Unanswered."""
-        how = _over_tcp if stream else _over_udp
-        for server in self._servers() * ROUNDS:
+        how, kind = (_over_tcp, socket.SOCK_STREAM) if stream else (_over_udp, socket.SOCK_DGRAM)
+        ways: list[tuple[str, Connect]] = []
+        for given in servers:
+            ways += [(one, from_machine) for one in self._servers()] if given == MACHINE else [(given, self._connect)]
+        for server, connect in ways * ROUNDS:
             host, _, port = server.partition('#')
             try:
                 async with asyncio.timeout(TRY_S):
-                    return await how(host, int(port or PORT), query)
+                    return await how(await connect(host, int(port or PORT), kind), query)
             except (OSError, TimeoutError, asyncio.IncompleteReadError):
                 continue
-        raise Unanswered('no name server of the machine answers')
+        raise Unanswered('no name server answers')
 
 
 class _Asking(asyncio.DatagramProtocol):
@@ -56,17 +81,17 @@ class _Asking(asyncio.DatagramProtocol):
             self.answer.set_exception(exc)
 
 
-async def _over_udp(host: str, port: int, query: bytes) -> bytes:
+async def _over_udp(sock: socket.socket, query: bytes) -> bytes:
     loop = asyncio.get_running_loop()
-    transport, asking = await loop.create_datagram_endpoint(lambda: _Asking(query), remote_addr=(host, port))
+    transport, asking = await loop.create_datagram_endpoint(lambda: _Asking(query), sock=sock)
     try:
         return await asking.answer
     finally:
         transport.close()
 
 
-async def _over_tcp(host: str, port: int, query: bytes) -> bytes:
-    reader, writer = await asyncio.open_connection(host, port)
+async def _over_tcp(sock: socket.socket, query: bytes) -> bytes:
+    reader, writer = await asyncio.open_connection(sock=sock)
     try:
         writer.write(len(query).to_bytes(2) + query)
         length = int.from_bytes(await reader.readexactly(2))

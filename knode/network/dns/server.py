@@ -1,7 +1,7 @@
 """The name server of one agent: UDP and TCP at an address of the node, behind the Service `kube-system/kube-dns`.
 
 Cluster names are answered in the event-loop iteration that received the datagram. A task forwards other queries to
-the machine's name servers.
+the machine's name servers, or to those of a stub domain.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram
 from kcore.env import Env
 from kcore.tasks import start
 from knode.network.dns.forward import FORWARDS_MAX, Forwarder, Unanswered
+from knode.network.dns.names import Names, renamed
 from knode.network.dns.zone import Answer, Zone
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.listeners import Listeners
@@ -42,8 +43,12 @@ Reply = Callable[[bytes], None]
 
 
 class DnsServer:
-    def __init__(self, env: Env, zone: Zone, forwarder: Forwarder, registry: CollectorRegistry) -> None:
+    def __init__(
+        self, env: Env, zone: Zone, forwarder: Forwarder, registry: CollectorRegistry, machine: str = ''
+    ) -> None:
+        """machine: the address at which pods reach the programs of this machine."""
         self._env, self._zone, self._forwarder = env, zone, forwarder
+        self.names = Names(zone, machine)
         self._group: asyncio.TaskGroup | None = None
         self._asking, self.streams = Shares[asyncio.Task[None]](), Shares['_Stream']()
         self.waiting = Backlog['_Stream']()
@@ -105,7 +110,7 @@ class DnsServer:
             reply(query)
             return
         zone = self._zone.zone_for(query.name)
-        answer = zone.answer(query.name, query.type)
+        answer = self.names.answer(query.name, query.type)
         where = ('dns://:53', f'{zone.domain}.' if answer is not None else '.', '')
         counted = query.type if query.type in COUNTED_TYPES else 'other'
         self._requests.labels(*where, 'tcp' if stream else 'udp', '1', counted).inc()
@@ -141,16 +146,21 @@ class DnsServer:
     async def _ask(
         self, data: bytes, query: Query, answer: Answer | None, done: Callable[[bytes, str], None], *, stream: bool
     ) -> None:
-        """Forward a query, or only the external target of a CNAME if the zone has given an `answer`."""
-        asked = data if answer is None else self._messages.question(answer.alias, query.type)
+        """Forward a query, or only the `alias` of the zone's answer: the target of a CNAME or of a rewrite."""
+        name = query.name if answer is None else answer.alias
+        asked = data if answer is None else self._messages.question(name, query.type)
+        servers = self.names.servers(name if answer is not None and answer.records else query.name, name)
         try:
-            found = await self._forwarder.ask(asked, stream=stream)
+            found = await self._forwarder.ask(asked, stream=stream, servers=servers)
         except Unanswered as e:
             log.info('question was not answered', name=query.name, type=query.type, err=str(e))
             found = None
-        if answer is not None:
+        if answer is not None and answer.records:
             records = answer.records + (self._messages.records(found) if found else ())
             done(self._built(query, Answer(records=records), stream=stream), 'kubernetes')
+        elif answer is not None and found:
+            records = renamed(self._messages.records(found), name, query.name)
+            done(self._built(query, Answer(self._code(found), records), stream=stream), 'forward')
         else:
             done(found or self._messages.failure(query.message), 'forward')
 

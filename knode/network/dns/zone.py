@@ -10,7 +10,6 @@ import ipaddress
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
-from typing import Literal
 
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
 
@@ -24,7 +23,8 @@ WEIGHT = 100
 REVERSE = 'in-addr.arpa'
 SERVICE_LABEL = 'kubernetes.io/service-name'
 
-Code = Literal['NOERROR', 'NXDOMAIN']
+Code = str
+"""A response code, such as NXDOMAIN."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +63,8 @@ class Sources:
     slices_at: Callable[[str], Iterable[Obj]]
     """Finds EndpointSlices by the address of an endpoint with a hostname."""
     namespace: Callable[[str], bool]
+    ranges: tuple[ipaddress.IPv4Network, ...] = ()
+    """The cluster's addresses besides loopback ones. Their reverse names are not forwarded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +83,16 @@ def cluster_ip(service: Obj) -> Iterable[str]:
 def named_addresses(piece: Obj) -> Iterable[str]:
     """Index function of EndpointSlices: addresses that have a name of their own."""
     return [a for e in piece.get('endpoints') or () if e.get('hostname') for a in e.get('addresses') or ()]
+
+
+def backends(sources: Sources, ip: str, port: int, protocol: str) -> Iterator[tuple[str, int]]:
+    """The ready endpoints behind a port of a ClusterIP; none for any other address."""
+    for service in sources.service_at(ip):
+        keys = {_port_key(p) for p in service['spec'].get('ports') or () if p['port'] == port}
+        for piece in sources.slices(key_of(service)):
+            for one in piece.get('ports') or ():
+                if _port_key(one) in keys and _port_key(one)[1] == protocol and one.get('port'):
+                    yield from ((endpoint.ip, one['port']) for endpoint in _ready(piece))
 
 
 class Zone:
@@ -134,7 +146,7 @@ class Zone:
     def _pod(self, name: str, kind: str, pod: str, namespace: str) -> Answer:
         """Answer for `1-2-3-4.namespace.pod`. The address comes from the name, whether such a pod exists or not."""
         ip = pod.replace('-', '.')
-        if pod.count('-') != 3 or not _is_ipv4(ip) or not self._of.namespace(namespace):
+        if pod.count('-') != 3 or not is_ipv4(ip) or not self._of.namespace(namespace):
             return UNKNOWN
         return self._addresses(name, kind, [ip])
 
@@ -169,7 +181,7 @@ class Zone:
         """Follow ExternalNames while they point into the cluster, up to a loop or ALIASES_MAX."""
         aliases: dict[str, Record] = {}
         while name not in aliases and len(aliases) < ALIASES_MAX:
-            if _is_ipv4(target):
+            if is_ipv4(target):
                 found = self._addresses(name, kind, [target])
                 return Answer(records=(*aliases.values(), *found.records)) if aliases else found
             target = target.rstrip('.').lower()
@@ -240,7 +252,7 @@ class Zone:
     def _reverse(self, name: str, kind: str) -> Answer | None:
         parts = name.removesuffix(f'.{REVERSE}').split('.')
         ip = '.'.join(reversed(parts))
-        if len(parts) != 4 or not _is_ipv4(ip):
+        if len(parts) != 4 or not is_ipv4(ip):
             return None
         targets = [self._name(s) for s in self._of.service_at(ip)]
         if not targets:
@@ -253,7 +265,9 @@ class Zone:
                 )
                 targets += [f'{e["hostname"]}.{base}' for e in named]
         if not targets:
-            return UNKNOWN if ip.startswith('127.') and ip != '127.0.0.1' else None
+            address = ipaddress.IPv4Address(ip)
+            ours = (address.is_loopback and ip != '127.0.0.1') or any(address in one for one in self._of.ranges)
+            return UNKNOWN if ours else None
         records = tuple(Record(name, 'PTR', f'{t}.') for t in dict.fromkeys(targets))
         return Answer(records=records) if kind == 'PTR' else NO_DATA
 
@@ -276,7 +290,7 @@ def _ready(piece: Obj) -> Iterator[Endpoint]:
                 yield Endpoint(ip, endpoint.get('hostname') or ip.replace('.', '-'))
 
 
-def _is_ipv4(text: str) -> bool:
+def is_ipv4(text: str) -> bool:
     try:
         return bool(ipaddress.IPv4Address(text))
     except ValueError:

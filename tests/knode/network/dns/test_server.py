@@ -24,6 +24,7 @@ from kcore.env import Env
 from kcore.tasks import start_detached, stop
 from knode.network.dns import forward, messages
 from knode.network.dns import server as module
+from knode.network.dns.corefile import parse
 from knode.network.dns.forward import Forwarder
 from knode.network.dns.server import DnsServer
 from knode.network.dns.zone import Answer, Record, Sources, Zone
@@ -100,7 +101,7 @@ async def world(env: Env) -> AsyncIterator[SimpleNamespace]:
     transport, _ = await loop.create_datagram_endpoint(lambda: outside, (OTHER, PORT))
     stream = await asyncio.start_server(outside.stream, OTHER, PORT)
     made = SimpleNamespace(outside=outside, servers=[f'{OTHER}#{PORT}'], registry=CollectorRegistry())
-    server = DnsServer(
+    made.server = server = DnsServer(
         env, Zone(SOURCES, 'cluster.local', '127.96.0.10'), Forwarder(lambda: made.servers), made.registry
     )
     task = start_detached('dns', server.run(HOST, PORT))
@@ -311,3 +312,13 @@ def test_the_cost_of_an_answer_is_linear_in_ports_and_endpoints(kind):
         return steps(lambda: messages.build(query, zone.answer(query.name, kind), zone.authority(), 65_535))
 
     assert cost(240) < 5 * cost(60)
+
+
+async def test_a_rewritten_name_gets_the_answer_of_its_stub_domain_under_its_own_name(world: SimpleNamespace) -> None:
+    world.servers = []
+    rules = f'test {{\n rewrite name suffix .test .com\n forward com {OTHER}:{PORT}\n}}'
+    world.server.names.blocks = parse({'a.server': rules})
+    for answer in (await ask('example.test'), *await ask_stream('example.test')):
+        assert [rrset.to_text() for rrset in answer.answer] == ['example.test. 5 IN A 93.184.216.34']
+    assert (await ask('other.test')).rcode() == dns.rcode.NXDOMAIN
+    assert (await ask('example.com')).rcode() == dns.rcode.SERVFAIL

@@ -1,0 +1,123 @@
+"""Builds the agent's name server on the watches of the Service proxy, and connects it to the pods' networks."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import NoReturn
+
+from prometheus_client import CollectorRegistry
+
+from kclient.api import Client
+from kclient.informer import Informer, strip_managed_fields
+from kcore.config import split_address
+from kcore.contracts.clusterdns import DOMAIN, NAMESPACE, PORT, SERVICE
+from kcore.meta.gvk import NAMESPACES
+from kcore.meta.objects import Obj, key_of, spec_of
+from kcore.tasks import first
+from knode.network.dns.clusterset import ClusterSetZone
+from knode.network.dns.forward import Forwarder, from_machine
+from knode.network.dns.server import DnsServer
+from knode.network.dns.settings import Settings
+from knode.network.dns.zone import Sources, Zone, backends, cluster_ip
+from knode.network.known import Known
+from knode.network.netns.networks import PodNetworks
+from knode.network.proxy.listeners import Listeners
+from knode.network.proxy.proxier import SERVICE_INDEX
+from knode.node.config import NodeConfig
+from knode.node.errors import NetworkError
+from knode.pods.volumes import etc
+
+Tasks = dict[str, Callable[[], Awaitable[object]]]
+ADDRESS_INDEX, NAMED_INDEX = 'cluster-ip', 'named-address'
+RESOLVER = Path('/etc/resolv.conf')
+KEY = f'{NAMESPACE}/{SERVICE}'
+
+
+class NameService:
+    def __init__(
+        self, config: NodeConfig, client: Client, known: Known, *, services: Informer, slices: Informer,
+        networks: PodNetworks | None, listeners: Listeners, registry: CollectorRegistry,
+    ) -> None:  # fmt: skip
+        """services, slices: mirrors of `known`. networks: the pods' own networks; None if no pod has one."""
+        self._config, self._env, self._networks, self._listeners = config, client.env, networks, listeners
+        watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
+        self.namespaces = namespaces = known.mirror(watch)
+        self._informers = services, slices, namespaces
+        services.store.add_indexer(ADDRESS_INDEX, cluster_ip)
+        ranges = (config.cluster_cidr, config.service_cidr) if config.pod_network == 'private' else ()
+        self._sources = sources = Sources(
+            service=services.store.get,
+            service_at=lambda ip: services.store.by_index(ADDRESS_INDEX, ip),
+            slices=lambda key: slices.store.by_index(SERVICE_INDEX, key),
+            slices_at=lambda ip: slices.store.by_index(NAMED_INDEX, ip),
+            namespace=lambda name: namespaces.store.get(name) is not None,
+            ranges=tuple(map(IPv4Network, ranges)),
+        )
+        self._listen = split_address(config.dns_listen or '')
+        address = config.cluster_dns or self._listen[0]
+        zone = Zone(sources, DOMAIN, address, ClusterSetZone(services.store, slices.store, sources, address))
+        forwarder = Forwarder(self._servers_of_machine, self._connect)
+        self._server = DnsServer(self._env, zone, forwarder, registry, split_address(config.listen)[0])
+        self._changed = asyncio.Event()
+        services.on_change(self._on_service)
+        settings = Settings(config, client, self._server.names)
+        self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': settings.run}
+        """The tasks that talk to the API."""
+        self.servers: Tasks = {'name server': self._serve}
+        if networks is not None and config.cluster_dns:
+            self.servers['name server of pods'] = lambda: self._serve_pods(networks)
+
+    def _on_service(self, old: Obj | None, new: Obj | None) -> None:
+        if key_of(new or old or {}) == KEY:
+            self._changed.set()
+
+    async def _until(self, *, replaced: bool) -> None:
+        """Wait until pods have, or have not, taken the place of the agents behind the Service `kube-dns`."""
+        while bool(spec_of(self._sources.service(KEY) or {}).get('selector')) != replaced:
+            self._changed.clear()
+            await self._changed.wait()
+
+    async def _synced(self) -> None:
+        """Wait for the caches, so that no existing name is denied."""
+        for informer in self._informers:
+            await informer.synced()
+
+    async def _serve(self) -> NoReturn:
+        await self._synced()
+        await self._server.run(*self._listen, self._listeners)
+
+    async def _serve_pods(self, networks: PodNetworks) -> NoReturn:
+        """Serve DNS over UDP to pods with their own networks, where port 53 needs no privilege.
+
+        The proxy relays TCP, and also UDP while the Service leads to pods.
+        """
+        await self._synced()
+        while True:
+            await self._until(replaced=False)
+            router = await networks.router()
+            sock = await networks.listen(self._config.cluster_dns, PORT, kind=socket.SOCK_DGRAM)
+            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(self._server.datagrams, sock=sock)
+            try:
+                await first(networks.router(router), self._until(replaced=True))
+            finally:
+                transport.close()
+
+    def _servers_of_machine(self) -> list[str]:
+        disk = self._env.disk
+        text = disk.read(RESOLVER).decode(errors='replace') if disk.exists(RESOLVER) else ''
+        return [s for s in etc.parse(text)[0] if s != self._config.cluster_dns]
+
+    async def _connect(self, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
+        """Connect to the server of a stub domain. The machine may reach neither a ClusterIP nor port 53 of a pod."""
+        found = [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]
+        host, port = self._env.rng.choice(found) if found else (host, port)
+        try:
+            if self._networks is not None and self._networks.has(host):
+                return await self._networks.connect(host, port, kind=kind)
+        except NetworkError as e:
+            raise OSError(str(e)) from e
+        return await from_machine(host, port, kind)

@@ -1,0 +1,262 @@
+"""The ConfigMaps `coredns` and `coredns-custom` → the rules of the name server. Pure.
+
+The syntax is the Corefile's. Keys that end in `.override` belong to the block of the root zone, and those that end in
+`.server` hold further blocks, as in k3s and AKS. Source: coredns corefile.5.md, plugin/{hosts,rewrite,forward}.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePath
+
+from kcore.contracts.clusterdns import DOMAIN, PORT
+
+COREFILE = 'Corefile'
+MACHINE = '/etc/resolv.conf'
+"""Stands for the machine's name servers."""
+RULES_MAX = 256
+"""Most rewrites, and most forwards, in one block. A query is compared with each."""
+EXPRESSIONS_MAX, EXPRESSION_BYTES_MAX = 64, 64 * 1024
+"""Most regular expressions in all blocks, and the memory of each."""
+WITHOUT_EFFECT = frozenset({
+    'bufsize', 'cache', 'debug', 'errors', 'health', 'loadbalance', 'log', 'loop', 'prometheus', 'ready', 'reload',
+})  # fmt: skip
+"""The plugins that change no answer."""
+TUNING = frozenset({'expire', 'force_tcp', 'health_check', 'max_concurrent', 'max_fails', 'policy', 'prefer_udp'})
+"""The options of `forward` that change no answer."""
+_WORD = re.compile(r'"([^"]*)"|(#.*)|(\S+)')
+_LABELS = re.compile(r'[a-z0-9_-]{1,63}(?:\.[a-z0-9_-]{1,63})*')
+_GROUP = re.compile(r'\{(\d{1,2})\}')
+
+Rename = Callable[[str], str | None]
+"""Gives the new form of a name that ends in a dot; None if the rule does not match."""
+
+
+class CorefileError(ValueError):
+    """A setting that is malformed or not supported. The text goes into an event."""
+
+    def __init__(self, file: str, number: int, why: str) -> None:
+        super().__init__(f'{file}, line {number}: {why}')
+        self.file = file
+
+
+@dataclass(slots=True)
+class Line:
+    file: str
+    number: int
+    words: list[str]
+    inner: list[Line] = field(default_factory=list)
+    """The lines between the braces that follow it."""
+
+    def error(self, why: str) -> CorefileError:
+        return CorefileError(self.file, self.number, why)
+
+
+@dataclass(frozen=True, slots=True)
+class Forward:
+    zone: str
+    servers: tuple[str, ...]
+    """Each is MACHINE, or `address#port`."""
+    excepted: tuple[str, ...] = ()
+
+
+@dataclass(slots=True)
+class Block:
+    """The rules of a server block. Names have no trailing dot, so the root zone is the empty name."""
+
+    rewrites: list[tuple[Rename, bool]] = field(default_factory=list)
+    """Each rule, and whether later rules still apply after it."""
+    hosts: dict[str, dict[str, None]] = field(default_factory=dict)
+    """The addresses of each name."""
+    pointers: dict[str, dict[str, None]] = field(default_factory=dict)
+    """The host names of each reverse name."""
+    forwards: list[Forward] = field(default_factory=list)
+
+
+def is_name(text: str) -> bool:
+    return len(text) <= 253 and bool(_LABELS.fullmatch(text))
+
+
+def parse(files: Mapping[str, str], own: str = '') -> dict[str, Block]:
+    """The blocks by their zones. files: the keys of both ConfigMaps. own: the address of cluster DNS.
+
+    Raises CorefileError.
+    """
+    reader = _Reader(files, own)
+    for name in sorted(files):
+        if name == COREFILE or name.endswith('.server'):
+            reader.read_blocks(_lines(name, files[name]))
+    root = reader.blocks.setdefault('', Block(forwards=[Forward('', (MACHINE,))]))
+    stock, root.forwards = root.forwards, []  # a forward of the root zone would hide those after it
+    for name in sorted(files):
+        if name.endswith('.override'):
+            reader.read_plugins(root, _lines(name, files[name]))
+    root.forwards += stock
+    return reader.blocks
+
+
+def _lines(name: str, text: str) -> list[Line]:
+    top: list[Line] = []
+    levels = [top]
+    for number, raw in enumerate(text.splitlines(), 1):
+        line = None
+        for quoted, comment, word in _WORD.findall(raw):
+            if word == '{' and levels[-1]:
+                levels.append(levels[-1][-1].inner)
+                line = None
+            elif word == '}' and len(levels) > 1:
+                levels.pop()
+                line = None
+            elif word in {'{', '}'} or len(levels) > 3:
+                raise CorefileError(name, number, f'unexpected {word[:80]!r}')
+            elif not comment:
+                if line is None:
+                    levels[-1].append(line := Line(name, number, []))
+                line.words.append(word or quoted)
+    if len(levels) > 1:
+        raise levels[-2][-1].error('a closing brace is missing')
+    return top
+
+
+def _name(line: Line, text: str) -> str:
+    name = text.lower().removesuffix('.')
+    if text != '.' and not is_name(name):
+        raise line.error(f'{text[:80]!r} is no domain name')
+    return name
+
+
+def _address(line: Line, text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+    try:
+        return ipaddress.ip_address(text.replace('%', '?'))  # a scope is no part of a record
+    except ValueError:
+        raise line.error(f'{text[:80]!r} is no IP address') from None
+
+
+class _Reader:
+    def __init__(self, files: Mapping[str, str], own: str) -> None:
+        self._files, self._own = files, own
+        self.blocks: dict[str, Block] = {}
+        self._expressions = 0
+        self._hosts_files: set[str] = set()
+
+    def read_blocks(self, lines: Iterable[Line]) -> None:
+        for line in lines:
+            if _imports_custom(line):
+                continue
+            if not line.inner:
+                raise line.error(f'{line.words[0][:80]!r} is not followed by a block of plugins')
+            block = Block()
+            for key in ' '.join(line.words).replace(',', ' ').split():
+                zone = _name(line, key.removeprefix('dns://').removesuffix(f':{PORT}'))
+                if self.blocks.setdefault(zone, block) is not block:
+                    raise line.error(f'the zone {zone}. has a block already')
+            self.read_plugins(block, line.inner)
+
+    def read_plugins(self, block: Block, lines: Iterable[Line]) -> None:
+        for line in lines:
+            match line.words:
+                case ['hosts', *words]:
+                    self._hosts(block, line, words)
+                case ['rewrite', *words]:
+                    block.rewrites.append(self._rewrite(line, [*words, *(w for one in line.inner for w in one.words)]))
+                case ['forward', zone, *servers]:
+                    block.forwards.append(self._forward(line, zone, servers))
+                case ['kubernetes', *zones]:
+                    if other := {_name(line, zone) for zone in zones} - {DOMAIN, 'in-addr.arpa', 'ip6.arpa'}:
+                        raise line.error(f'the cluster domain is {DOMAIN}; {min(other)} needs a rewrite')
+                case [plugin, *_] if plugin not in WITHOUT_EFFECT and not _imports_custom(line):
+                    raise line.error(f'{plugin[:80]!r} is not supported in this form; hosts, rewrite and forward are')
+            if max(len(block.rewrites), len(block.forwards)) > RULES_MAX:
+                raise line.error(f'a block may have {RULES_MAX} rules of one kind')
+
+    def _hosts(self, block: Block, line: Line, words: list[str]) -> None:
+        """Add the entries. A name that they lack always falls through, so the zones among `words` mean nothing."""
+        entries = [one for one in line.inner if one.words[0] not in {'fallthrough', 'no_reverse', 'reload', 'ttl'}]
+        if words and (file := PurePath(words[0]).name) in self._files:
+            if file in self._hosts_files:
+                raise line.error(f'another hosts plugin reads {file} already')
+            self._hosts_files.add(file)
+            entries += _lines(file, self._files[file])
+        elif words and '/' in words[0] and file != 'NodeHosts':  # the names of nodes are always served
+            raise line.error(f'no key {file[:80]!r} holds the hosts file')
+        reverse = not any(one.words[0] == 'no_reverse' for one in line.inner)
+        for entry in entries:
+            address = _address(entry, entry.words[0])
+            for name in filter(None, (_name(entry, word) for word in entry.words[1:])):
+                block.hosts.setdefault(name, {})[str(address)] = None
+                if reverse:
+                    block.pointers.setdefault(address.reverse_pointer, {})[name] = None
+
+    def _forward(self, line: Line, zone: str, servers: list[str]) -> Forward:
+        excepted: list[str] = []
+        for option in line.inner:
+            if option.words[0] == 'except':
+                excepted += [_name(option, word) for word in option.words[1:]]
+            elif option.words[0] not in TUNING:
+                raise option.error(f'the option {option.words[0][:80]!r} of forward is not supported')
+        if not 0 < len(servers) <= 15 or len(excepted) > RULES_MAX:
+            raise line.error(f'forward takes a zone, 1 to 15 servers and at most {RULES_MAX} exceptions')
+        return Forward(_name(line, zone), tuple(self._servers(line, servers)), tuple(excepted))
+
+    def _servers(self, line: Line, words: list[str]) -> Iterator[str]:
+        for word in words:
+            if word == MACHINE:
+                yield word
+                continue
+            found = re.fullmatch(r'(?:dns://)?(?:\[(.+)\]|([\d.]+)):(\d{1,5})', word)
+            host, port = (found[1] or found[2], int(found[3])) if found else (word.removeprefix('dns://'), PORT)
+            if not 0 < port < 65536 or host == self._own:
+                raise line.error(f'forward cannot use {word}: it is this server, or its port is invalid')
+            yield f'{_address(line, host)}#{port}'
+
+    def _rewrite(self, line: Line, words: list[str]) -> tuple[Rename, bool]:
+        """Read a rule. An answer always gets the name of its question, so the clauses `answer …` mean nothing."""
+        goes_on = words[:1] == ['continue']
+        words = words[words[:1] in (['continue'], ['stop']) :]
+        words = words[: words.index('answer')] if 'answer' in words else words
+        match words:
+            case ['name', old, new] | ['name', 'exact', old, new]:
+                return {f'{_name(line, old)}.': f'{_name(line, new)}.'}.get, goes_on
+            case ['name', 'regex', old, new]:
+                return self._by_expression(line, old, new), goes_on
+            case ['name', 'prefix' | 'suffix' | 'substring' as how, old, new]:
+                return _by_text(how, old.lower(), new.lower()), goes_on
+        raise line.error('only `rewrite name [exact|prefix|suffix|substring|regex] FROM TO` is supported')
+
+    def _by_expression(self, line: Line, pattern: str, new: str) -> Rename:
+        import re2  # noqa: PLC0415 — most agents never need it
+
+        self._expressions += 1
+        if self._expressions > EXPRESSIONS_MAX:
+            raise line.error(f'at most {EXPRESSIONS_MAX} rules may have a regular expression')
+        options = re2.Options()
+        options.log_errors, options.max_mem = False, EXPRESSION_BYTES_MAX
+        try:
+            compiled = re2.compile(pattern, options)
+        except re2.error:
+            raise line.error(f'{pattern[:80]!r} is no regular expression of RE2, or too large') from None
+        if len(new) > 253 or any(int(number) > compiled.groups for number in _GROUP.findall(new)):
+            raise line.error(f'{new[:80]!r} is too long, or names a group that the expression lacks')
+
+        def rename(name: str) -> str | None:
+            found = compiled.search(name)
+            return _GROUP.sub(lambda group: found[int(group[1])] or '', new).lower() if found else None
+
+        return rename
+
+
+def _by_text(how: str, old: str, new: str) -> Rename:
+    if how == 'prefix':
+        return lambda name: new + name[len(old) :] if name.startswith(old) else None
+    if how == 'substring':
+        return lambda name: name.replace(old, new) if old in name else None
+    old = old.removesuffix('.') + '.'
+    return lambda name: name[: -len(old)] + new if name.endswith(old) else None
+
+
+def _imports_custom(line: Line) -> bool:
+    """Whether the line imports the keys of `coredns-custom`, which are read without it too."""
+    return line.words[0] == 'import' and line.words[-1].endswith(('*.override', '*.server'))

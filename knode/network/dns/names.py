@@ -1,0 +1,83 @@
+"""Who answers a name: a rewrite, the extra hosts, the cluster's zones, or the servers of a stub domain. Pure.
+
+The order is that of CoreDNS's plugins. Unlike there, every block answers the names of the cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from ipaddress import ip_address
+
+from knode.network.dns.corefile import Block, is_name, parse
+from knode.network.dns.zone import NO_DATA, Answer, Record, Zone, is_ipv4
+
+MACHINE_NAMES = ('host.kubeling.internal', 'host.docker.internal')
+FAILED = Answer('SERVFAIL')
+
+
+class Names:
+    def __init__(self, zone: Zone, machine: str = '') -> None:
+        """machine: the address at which pods reach the programs of this machine."""
+        self._zone, self._machine = zone, machine
+        self.blocks: Mapping[str, Block] = parse({})
+        self._fixed = Block()
+        self.set_nodes({})
+
+    def set_nodes(self, addresses: Mapping[str, str]) -> None:
+        """Serve the names of nodes. A name with dots is left out: a node could claim any domain with it."""
+        plain = {name: ip for name, ip in addresses.items() if '.' not in name and is_ipv4(ip)}
+        hosts = plain | dict.fromkeys(MACHINE_NAMES if self._machine else (), self._machine)
+        pointers = {ip_address(ip).reverse_pointer: {name: None} for name, ip in plain.items()}
+        self._fixed = Block(hosts={name: {ip: None} for name, ip in hosts.items()}, pointers=pointers)
+
+    def answer(self, name: str, kind: str) -> Answer | None:
+        """Like `Zone.answer`. The answer for a name that is rewritten to an external one has only an `alias`."""
+        block = self._block(name)
+        asked = _rewritten(block, name)
+        if asked != name and not is_name(asked):
+            return FAILED
+        found = self._local(block, asked, kind)
+        if found is None:
+            return Answer(alias=asked) if asked != name else None
+        if found.alias and (target := self._local(self._block(found.alias), found.alias, kind)):
+            found = Answer(records=found.records + target.records)
+        return found if asked == name else replace(found, records=renamed(found.records, asked, name))
+
+    def servers(self, name: str, asked: str) -> Sequence[str]:
+        """The servers to ask for `asked`, which a query for `name` has led to."""
+        for forward in self._block(name).forwards:
+            if _within(asked, forward.zone) and not any(_within(asked, zone) for zone in forward.excepted):
+                return forward.servers
+        return ()
+
+    def _block(self, name: str) -> Block:
+        while name not in self.blocks:
+            name = name.partition('.')[2]
+        return self.blocks[name]
+
+    def _local(self, block: Block, name: str, kind: str) -> Answer | None:
+        for table in (block, self._fixed):
+            if addresses := table.hosts.get(name):
+                records = (Record(name, 'AAAA' if ':' in ip else 'A', ip) for ip in addresses)
+                return Answer(records=tuple(record for record in records if record.type == kind))
+            if hosts := table.pointers.get(name):
+                return Answer(records=tuple(Record(name, kind, f'{h}.') for h in hosts)) if kind == 'PTR' else NO_DATA
+        return self._zone.zone_for(name).answer(name, kind)
+
+
+def renamed(records: Iterable[Record], old: str, new: str) -> tuple[Record, ...]:
+    return tuple(replace(record, name=new) if record.name == old else record for record in records)
+
+
+def _rewritten(block: Block, name: str) -> str:
+    for rename, goes_on in block.rewrites:
+        if (new := rename(f'{name}.')) is not None:
+            name = new.removesuffix('.')
+            if not goes_on or not is_name(name):
+                break
+    return name
+
+
+def _within(name: str, zone: str) -> bool:
+    return not zone or f'.{name}'.endswith(f'.{zone}')

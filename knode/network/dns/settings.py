@@ -1,0 +1,110 @@
+"""Keeps the name server's extra names current: those of nodes, and the rules of the two ConfigMaps.
+
+The last good setting is saved. So it holds while the ConfigMaps are wrong, and for a new agent without the API server.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NoReturn
+
+import structlog
+
+from kclient.api import Client
+from kclient.events import EventRecorder
+from kclient.informer import InformerSet, strip_managed_fields
+from kcore.contracts.clusterdns import CONFIGMAPS as SETTINGS
+from kcore.contracts.clusterdns import NAMESPACE, SERVICE
+from kcore.contracts.simulation import REAL_NODES
+from kcore.meta.gvk import CONFIGMAPS, NODES
+from kcore.meta.objects import Obj, name_of, status_of
+from kcore.statefile import Damaged, read_state, write_state
+from kcore.tasks import start_restarting
+from knode.network.dns.corefile import CorefileError, parse
+from knode.network.dns.names import Names
+from knode.node.config import NodeConfig
+
+log = structlog.get_logger('knode.dns')
+
+FILE, VERSION = 'names.json', 1
+
+
+def _slim(obj: Obj) -> None:
+    strip_managed_fields(obj)
+    obj['metadata'].pop('annotations', None)
+    if 'status' in obj:
+        obj['status'] = {'addresses': obj['status'].get('addresses')}
+
+
+class Settings:
+    def __init__(self, config: NodeConfig, client: Client, names: Names) -> None:
+        self._names, self._own, self._env = names, config.cluster_dns, client.env
+        self._events = EventRecorder(client, client.env, SERVICE, config.name)
+        self._disk, self._path = client.env.disk, config.data_dir / FILE
+        self._informers = informers = InformerSet(client, transform=_slim)
+        self._nodes = informers.get(NODES, label_selector=REAL_NODES)
+        self._maps = [
+            informers.get(CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={name}') for name in SETTINGS
+        ]
+        self._changed = asyncio.Event()
+        for informer in informers:
+            informer.on_change(lambda old, new: self._changed.set())
+        self._state: Obj = {'version': VERSION, 'files': {}, 'nodes': {}}
+        self._restore()
+        self._tried = self._state['files']
+
+    def _restore(self) -> None:
+        try:
+            state = read_state(self._disk, self._path)
+            if state.get('version') == VERSION:
+                self._names.blocks = parse(state['files'], self._own)
+                self._names.set_nodes(state['nodes'])
+                self._state = state
+        except FileNotFoundError:
+            return
+        except (Damaged, CorefileError, OSError) as e:
+            log.error('extra names wait for the API server, whose answer will replace the saved file', err=str(e))
+
+    async def run(self) -> NoReturn:
+        async with asyncio.TaskGroup() as group:
+            self._informers.start(group)
+            start_restarting(group, 'events of names', self._events.run, self._env)
+            await self._informers.synced()
+            while True:
+                self._changed.clear()
+                if (state := self._state | {'files': await self._files(), 'nodes': self._addresses()}) != self._state:
+                    self._state = state
+                    self._names.set_nodes(state['nodes'])
+                    await self._save()
+                await self._changed.wait()
+        raise AssertionError('nothing ends the loop')
+
+    def _addresses(self) -> dict[str, str]:
+        return {
+            name_of(node): one['address']
+            for node in self._nodes.store.list()
+            for one in reversed(status_of(node).get('addresses') or ())
+            if one['type'] == 'InternalIP'
+        }
+
+    async def _files(self) -> Obj:
+        """Apply the ConfigMaps if they have changed and are good. Returns the keys that are in effect."""
+        maps = [obj for informer in self._maps for obj in informer.store.list()]
+        files = {key: text for obj in maps for key, text in (obj.get('data') or {}).items()}
+        if files != self._tried:
+            self._tried = files
+            try:
+                self._names.blocks = await self._disk.offload(parse, files, self._own)
+            except CorefileError as e:
+                log.warning('settings of the name server were refused', err=str(e))
+                culprit = next(obj for obj in reversed(maps) if e.file in (obj.get('data') or {}))
+                self._events.event(culprit, 'Warning', 'InvalidCorefile', f'{e}. The last good setting stays.')
+            else:
+                return files
+        return dict(self._state['files'])
+
+    async def _save(self) -> None:
+        try:
+            await self._disk.offload(write_state, self._disk, self._path, self._state)
+        except OSError as e:
+            log.warning('extra names not saved', err=str(e))

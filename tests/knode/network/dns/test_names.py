@@ -1,0 +1,194 @@
+"""Extra names, rewrites and stub domains, in the forms that users of kind and k3s write."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from kapi import addons
+from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, Resource
+from kcore.tasks import stop
+from knode.network.dns.corefile import EXPRESSIONS_MAX, MACHINE, RULES_MAX, CorefileError, parse
+from knode.network.dns.names import Names
+from knode.network.dns.settings import Settings
+from knode.network.dns.zone import Sources, Zone
+from knode.node.config import NodeConfig
+from tests.support.plane import run_virtually
+
+REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
+OWN, WEB, HOST = '127.96.0.10', '127.96.0.5', '127.128.0.1'
+STOCK = addons.objects('dns')[0]['data']['Corefile']
+SERVICES = {
+    'ns/web': {'clusterIP': WEB, 'ports': [{'port': 80}]},
+    'ns/db': {'type': 'ExternalName', 'externalName': 'host.docker.internal'},
+}
+FILES = {
+    'Corefile': STOCK.replace(
+        '    ready\n',
+        r"""
+        rewrite name shop.test web.ns.svc.cluster.local  # as for a sign-in flow
+        rewrite stop {
+            name regex (.*)\.apps\.test {1}.ns.svc.cluster.local
+            answer name (.*)\.ns\.svc\.cluster\.local {1}.apps.test
+        }
+        rewrite continue name prefix old- new-
+        rewrite name suffix .corp .example.com. answer auto
+        rewrite name substring long "long.%s"
+        hosts /etc/coredns/NodeHosts {
+          10.1.1.1 one.test ONE-too.test.
+          fd00::1 one.test
+          ttl 60
+          fallthrough
+        }
+        cache 30 {
+           disable success cluster.local
+        }
+        import /etc/coredns/custom/*.override
+        """.replace('%s', 'x' * 64),
+    )
+    + 'consul:53 dns://vault {\n errors\n forward . 10.2.2.2 10.2.2.3:8600 {\n except no.consul\n policy random\n}\n}\n'
+    + 'import /etc/coredns/custom/*.server\n',
+    'lan.override': 'forward lan [fd00::2]:5353',
+    'files.server': 'files.test {\n hosts /etc/coredns/custom/extra.db files.test { no_reverse }\n}',
+    'extra.db': '10.3.3.3 a.files.test\n',
+}
+
+
+def names_of(files: dict[str, str]) -> Names:
+    def service(key: str) -> dict | None:
+        return {'metadata': {'name': key[3:], 'namespace': 'ns'}, 'spec': SERVICES[key]} if key in SERVICES else None
+
+    sources = Sources(service, lambda ip: (), lambda key: (), lambda ip: (), lambda name: True)
+    names = Names(Zone(sources, 'cluster.local', OWN), HOST)
+    names.blocks = parse(files, OWN)
+    return names
+
+
+def outcome(names: Names, question: str) -> str:
+    name, kind, *_ = f'{question} A'.split()
+    answer = names.answer(name, kind)
+    if answer is None or answer.alias:
+        asked = answer.alias if answer else name
+        return f'{asked} at {" ".join(names.servers(name, asked))}'.strip()
+    assert not answer.records or answer.records[0].name == name
+    return ' '.join(record.data for record in answer.records) or answer.code
+
+
+def test_each_name_is_answered_by_its_rule():
+    names = names_of(FILES)
+    names.set_nodes({'node-1': '10.244.0.1', 'github.com': '10.244.1.1'})
+    expected = {
+        'host.docker.internal': HOST,
+        'host.kubeling.internal': HOST,
+        'host.docker.internal AAAA': 'NOERROR',
+        'db.ns.svc.cluster.local': f'host.docker.internal. {HOST}',
+        'node-1': '10.244.0.1',
+        '1.0.244.10.in-addr.arpa PTR': 'node-1.',
+        'github.com': f'github.com at {MACHINE}',
+        'web.ns.svc.cluster.local': WEB,
+        'shop.test': WEB,
+        'www.shop.test': f'www.shop.test at {MACHINE}',
+        'web.apps.test': WEB,
+        'none.apps.test': 'NXDOMAIN',
+        'old-a.corp': f'new-a.example.com at {MACHINE}',
+        'long.test': 'SERVFAIL',
+        'one.test': '10.1.1.1',
+        'one.test AAAA': 'fd00::1',
+        '1.1.1.10.in-addr.arpa PTR': 'one.test. one-too.test.',
+        'a.service.consul': 'a.service.consul at 10.2.2.2#53 10.2.2.3#8600',
+        'vault': 'vault at 10.2.2.2#53 10.2.2.3#8600',
+        'a.no.consul': 'a.no.consul at',
+        'noconsul': f'noconsul at {MACHINE}',
+        'printer.lan': 'printer.lan at fd00::2#5353',
+        'a.files.test': '10.3.3.3',
+    }
+    assert {question: outcome(names, question) for question in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ('text', 'complaint'),
+    [
+        ('errors\ntemplate IN A x {\n}', "line 2: 'template' is not supported"),
+        ('rewrite type ANY HINFO', 'only `rewrite name'),
+        ('rewrite name regex (?!a) b', 'no regular expression'),
+        ('rewrite name regex a {1}', 'a group that the expression lacks'),
+        ('rewrite name a..b c', "'a..b' is no domain name"),
+        ('forward . tls://10.0.0.1', 'no IP address'),
+        ('forward . 10.0.0.1 {\n tls_servername x\n}', "'tls_servername' of forward"),
+        (f'forward . {OWN}', 'it is this server'),
+        ('forward .', '1 to 15 servers'),
+        ('hosts {\n a.test 10.0.0.1\n}', "line 2: 'a.test' is no IP address"),
+        ('hosts /etc/hosts', "no key 'hosts'"),
+        ('kubernetes k8s.test', 'k8s.test needs a rewrite'),
+        ('hosts {', 'closing brace is missing'),
+        ('}', "unexpected '}'"),
+        pytest.param('rewrite name a b\n' * (RULES_MAX + 1), f'{RULES_MAX} rules', id='rules'),
+        pytest.param('rewrite name regex a b\n' * (EXPRESSIONS_MAX + 1), f'most {EXPRESSIONS_MAX}', id='expressions'),
+    ],
+)
+def test_what_is_not_served_is_refused_by_name(text, complaint):
+    with pytest.raises(CorefileError) as refusal:
+        parse({'Corefile': STOCK, 'mine.override': text}, OWN)
+    assert str(refusal.value).startswith('mine.override, line ')
+    assert complaint in str(refusal.value)
+
+
+def test_a_garbled_corefile_is_refused_or_answers_every_name():
+    rng, words, served = random.Random(1), FILES['Corefile'].replace('\n', ' \n ').split(' '), 0
+    for _ in range(300):
+        garbled = [*words]
+        for _ in range(rng.randint(1, 3)):
+            garbled[rng.randrange(len(words))] = rng.choice([*words, '""', '"', '{9}', 'é', '.', ':', '/'])
+        with suppress(CorefileError):
+            names = names_of(FILES | {'Corefile': ' '.join(garbled)})
+            served += all(outcome(names, name) for name in ('shop.test', 'old-a.corp', 'a.apps.test', 'x.consul'))
+    assert 30 < served < 270
+
+
+def test_the_last_good_setting_outlasts_a_mistake_and_the_agent():
+    async def scenario(plane):
+        client = plane.admin
+        config = NodeConfig(name='n', kubeconfig=Path('/unused'), data_dir=Path('/data'))
+        plane.env.disk.mkdir(config.data_dir)
+
+        def agent() -> tuple[Names, Settings]:
+            return (names := names_of({})), Settings(config, client, names)
+
+        async def write(text: str) -> None:
+            custom = {'metadata': {'name': 'coredns-custom', 'namespace': 'kube-system'}, 'data': {'a.override': text}}
+            custom |= {'apiVersion': 'v1', 'kind': 'ConfigMap'}
+            await plane.admin.patch(
+                CONFIGMAPS, 'coredns-custom', custom, 'kube-system', kind='apply', field_manager='t'
+            )
+            await asyncio.sleep(5)
+
+        status = {'addresses': [{'type': 'InternalIP', 'address': '10.244.0.1'}]}
+        await plane.admin.create(NODES, {'metadata': {'name': 'n'}, 'status': status})
+        names, settings = agent()
+        running = plane.start(settings.run())
+        await write('rewrite name a.test n')
+        await write('rewrite name a.test web.ns.svc.cluster.local\nacl')
+        [event] = (await plane.admin.list(EVENTS, 'kube-system')).items
+        assert (event['reason'], event['involvedObject']['name']) == ('InvalidCorefile', 'coredns-custom')
+        assert "a.override, line 2: 'acl'" in event['message']
+        assert outcome(names, 'a.test') == '10.244.0.1'
+
+        await stop(running)
+        names, settings = agent()
+        assert outcome(names, 'a.test') == '10.244.0.1'
+        plane.start(settings.run())
+        await asyncio.sleep(5)
+        assert outcome(names, 'a.test') == '10.244.0.1'
+        await plane.admin.delete(CONFIGMAPS, 'coredns-custom', 'kube-system')
+        await asyncio.sleep(5)
+        assert outcome(names, 'a.test') == f'a.test at {MACHINE}'
+        for key, verb in (('kube-system/coredns', 'watch'), ('kube-system/coredns', 'update'), ('a/coredns', 'get')):
+            asked = dict(zip(('namespace', 'name'), key.split('/'), strict=True), resource='configmaps', verb=verb)
+            spec = {'user': 'system:node:n', 'groups': ['system:nodes'], 'resourceAttributes': asked}
+            assert (await client.create(REVIEWS, {'spec': spec}))['status']['allowed'] == (verb == 'watch')
+
+    run_virtually(scenario)
