@@ -18,6 +18,8 @@ STORE = 'storage.kubeling.dev/store'
 """The id of a store. A label of its nodes; an annotation of its PersistentVolumes and of claims that must go there."""
 CAPACITY = 'storage.kubeling.dev/capacity'
 """Annotation of a node: the bytes that the volumes of its store may add up to."""
+OWN_ROOT = 'storage.kubeling.dev/own-root'
+"""Annotation of a node whose host paths lie in a root directory of its own, rather than on its machine."""
 SIMULATED = 'simulated'
 """The store of nodes without a disk. Its volumes exist only as objects."""
 

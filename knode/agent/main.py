@@ -33,6 +33,7 @@ from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.handlers import ImageHandlers
 from knode.images.settings import open_images
 from knode.localvolumes.keeper import VolumeKeeper
+from knode.logs.directory import LogDirectory
 from knode.logs.store.service import LogService
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
@@ -56,6 +57,7 @@ from knode.pods.watchdog import Watchdog
 from knode.pods.workers import Workers
 from knode.runtime.capabilities import encoded, table
 from knode.runtime.cgroups import Cgroups
+from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import DEFAULT, features, make_drivers
 from knode.server.access import Access
 from knode.server.api import NodeServer
@@ -123,7 +125,13 @@ def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
 
 def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) -> Platform:
     drivers = make_drivers(env, _control_groups(config, env), networks)
-    return Platform(describe(config, env), drivers, open_images(config, env), Checkpoints(env, config.data_dir))
+    machine, logs, root = describe(config, env), LogDirectory(config.data_dir / 'log'), None
+    if config.pod_network == 'private' and isinstance(driver := drivers[DEFAULT], ProcessDriver):
+        from knode.runtime.node_root import NodeRoot  # noqa: PLC0415 — only this mode needs it
+
+        root = NodeRoot(config, env, driver.errand, machine_id=machine.machine_id, logs=logs.root)
+    images, checkpoints = open_images(config, env), Checkpoints(env, config.data_dir)
+    return Platform(machine, drivers, images, checkpoints, log_directory=logs, node_root=root)
 
 
 class Agent:
@@ -154,7 +162,7 @@ class Agent:
             config, client, env, pool, emit=emit, details=lambda: {'images': images.listed(), **features(drivers)},
             machine=platform.machine,
         )  # fmt: skip
-        self._volumes = VolumeKeeper(config, client, keeper.add_metadata)
+        self._volumes = VolumeKeeper(config, client, keeper.add_metadata, platform.node_root)
         self._objects = ApiObjects(client)
         self._statuses = Statuses(client, env, metrics, events)
         self._pods = Informer(client, PODS, field_selector=f'spec.nodeName={config.name}')
@@ -186,6 +194,7 @@ class Agent:
             memory=Memory.open(config.memory_dir, config.data_dir), cluster_dns=cluster_dns, name_server=name_server,
             pod_dns=config.cluster_dns, pod_network=config.pod_network, store=self._volumes.store,
             logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
+            log_directory=platform.log_directory, node_root=platform.node_root,
         )  # fmt: skip
         self._manager = PodManager(
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict

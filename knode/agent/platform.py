@@ -5,13 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from knode.images.store import ImageStore
+from knode.logs.directory import LogDirectory
 from knode.node.status import Machine
 from knode.node.thresholds import Level
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.stats.collector import ReadHost, read_host
 from knode.runtime.driver import RuntimeDriver
+
+if TYPE_CHECKING:
+    from knode.runtime.node_root import NodeRoot
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,3 +30,5 @@ class Platform:
     """Replaces the figures of the real file system and process table."""
     root: Path | None = None
     """The directory that stands for `/` in host paths."""
+    log_directory: LogDirectory | None = None
+    node_root: NodeRoot | None = None

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 import structlog
 
@@ -15,7 +15,7 @@ from kclient.errors import ClientError, Conflict, NotFound
 from kclient.informer import Informer, strip_managed_fields
 from kclient.queue import WorkQueue
 from kcore import routine
-from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, STORE, shown
+from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, OWN_ROOT, STORE, shown
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.tasks import start_restarting
@@ -23,6 +23,10 @@ from knode.localvolumes.handlers import VolumeHandlers
 from knode.localvolumes.operations import SCRATCH
 from knode.localvolumes.store import Call, Store, perform
 from knode.node.config import NodeConfig
+from knode.node.errors import ShimError
+
+if TYPE_CHECKING:
+    from knode.runtime.node_root import NodeRoot
 
 log = structlog.get_logger('knode.storage')
 
@@ -33,9 +37,11 @@ PAUSE_FACTOR = 50
 
 
 class VolumeKeeper:
-    def __init__(self, config: NodeConfig, client: Client, announce: Callable[[Obj, Obj], None]) -> None:
+    def __init__(
+        self, config: NodeConfig, client: Client, announce: Callable[[Obj, Obj], None], root: NodeRoot | None = None
+    ) -> None:
         """announce: takes labels and annotations for the Node."""
-        self._announce = announce
+        self._announce, self._root = announce, root
         self._config, self._client, self._env = config, client, client.env
         self.store = Store((config.volume_dir or config.data_dir / 'persistent-volumes').absolute())
         self.routes = VolumeHandlers(self.store, self._env).routes()
@@ -49,7 +55,8 @@ class VolumeKeeper:
     def open(self) -> None:
         """Open the store and announce it. Raises OSError."""
         self._id, size = self.store.open(self._env.new_uid()[-12:])
-        self._announce({STORE: self._id}, {CAPACITY: str(quantity.value(self._config.volume_capacity or size))})
+        capacity = str(quantity.value(self._config.volume_capacity or size))
+        self._announce({STORE: self._id}, {CAPACITY: capacity, OWN_ROOT: 'true' if self._root else None})
 
     async def run(self) -> None:
         """Reconcile the node's volumes until cancelled. Raises OSError if the store cannot be opened."""
@@ -73,8 +80,7 @@ class VolumeKeeper:
         if spec.get('deleted'):
             return 'delete', home
         if spec.get('recycle'):
-            keep = [str(self.store.root), str(self._config.data_dir), os.path.expanduser('~')]
-            return None if phase else ('recycle', spec['recycle'], keep)
+            return None if phase else ('recycle', spec['recycle'], self._kept())
         if spec.get('new') and not phase:
             return 'create', home, spec['size'], self.store.home(spec['source']) if spec.get('source') else ''
         current = (status.get('path'), status.get('size')) == (self.store.data(name), spec['size'])
@@ -85,7 +91,7 @@ class VolumeKeeper:
             name = await self._queue.get()
             try:
                 error = await self._sync(name)
-            except (ClientError, OSError) as e:
+            except (ClientError, OSError, ShimError) as e:
                 error = str(e)
             finally:
                 self._queue.done(name)
@@ -102,10 +108,25 @@ class VolumeKeeper:
         volume = await self._client.get(LOCALVOLUMES, name)  # not the cache's: a recycling must not run twice
         if (call := self._next_call(volume)) is None:
             return ''
-        (result,) = await perform(call)
+        result = await self._perform(call)
         done = {} if 'error' in result else {'phase': 'Deleted' if volume['spec'].get('deleted') else 'Ready'}
         await self._report(volume, result | done, 'uid')
         return str(result.get('error', ''))
+
+    async def _perform(self, call: Call) -> Obj:
+        """Make a call. A directory to recycle lies in the node's own root, unless it is one of the store."""
+        root, path = self._root, str(call[1])
+        if call[0] != 'recycle' or root is None or path.startswith(f'{self.store.root}/'):
+            return (await perform(call))[0]
+        keep = [*self._kept(), *map(str, root.mount_points())]
+        try:
+            async with root.open(path) as found:
+                return (await perform(('recycle', found.pinned, keep), fds=[found.fd]))[0]
+        except FileNotFoundError:  # no pod has used it on this node
+            return {}
+
+    def _kept(self) -> list[str]:
+        return [str(self.store.root), str(self._config.data_dir), os.path.expanduser('~')]
 
     async def _measure(self) -> NoReturn:
         took_s = 0.0

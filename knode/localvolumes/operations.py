@@ -12,6 +12,7 @@ import fcntl
 import os
 import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from knode.images.layers.overlay import sync
@@ -165,11 +166,12 @@ def delete(home: str) -> Status:
 
 def recycle(path: str, keep: list[str]) -> Status:
     """Empty a directory, unless it contains one of `keep`."""
-    path = os.path.realpath(path)
+    if not os.path.exists(path):
+        return {}
     for kept in map(os.path.realpath, keep):
-        if os.path.commonpath([path, kept]) == path:
-            raise OSError(errno.EPERM, f'it contains {kept}, which is never recycled', path)
-    for entry in trees.walk(path) if os.path.exists(path) else ():
+        if any(above.exists() and above.samefile(path) for above in (Path(kept), *Path(kept).parents)):
+            raise OSError(errno.EPERM, f'it contains {kept}, which is never recycled', os.path.realpath(path))
+    for entry in trees.walk(f'{path}/.'):
         for name in os.listdir(entry.pinned) if entry.is_directory else ():
             try:
                 os.unlink(name, dir_fd=entry.fd)
@@ -183,7 +185,7 @@ def give_to_group(path: str, gid: int, always: bool) -> Status:
     with trees.opened('/proc/self/gid_map') as fd:
         ranges = [map(int, line.split()) for line in os.read(fd, 1 << 16).splitlines()]
     mapped = os.geteuid() == 0 and any(first <= gid < first + count for first, _, count in ranges)
-    trees.give_to_group(os.path.realpath(path), gid if mapped else os.getegid(), always=always)
+    trees.give_to_group(f'{path}/.', gid if mapped else os.getegid(), always=always)
     return {}
 
 

@@ -10,6 +10,7 @@ from pydantic import Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Address, Config, IpAddress
+from kcore.contracts import nodemounts
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
 from kcore.contracts.programs import MachinePrograms
 from kcore.meta import quantity
@@ -76,6 +77,9 @@ class NodeConfig(Config):
     service_cidr: str = Field(SERVICE_CIDR, description='Address range of Services, with --pod-network private.')
     publish: tuple[str, ...] = Field(
         (), description='Ports of the machine that lead to a port of this node or a load balancer: [IP:]8080:80[/udp].'
+    )
+    node_mounts: tuple[str, ...] = Field(
+        (), description="Paths of the machine in a private node's root directory: MACHINE_PATH:NODE_PATH[:ro],..."
     )
     machine_programs: MachinePrograms = Field(
         'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."
@@ -216,6 +220,12 @@ class NodeConfig(Config):
                     f'log_forward_{name} must be a URL like https://HOST:PORT{example}; '
                     'credentials belong in log_forward_headers_file'
                 )
+        return self
+
+    @model_validator(mode='after')
+    def _node_mounts(self) -> Self:
+        if [nodemounts.parse(text) for text in self.node_mounts] and self.pod_network != 'private':
+            raise ValueError('node_mounts needs pod_network private; otherwise a hostPath is a path of the machine')
         return self
 
     @model_validator(mode='after')

@@ -24,7 +24,7 @@ def describe(config: NodeConfig, env: Env) -> Machine:
         memory=config.memory or f'{psutil.virtual_memory().total // 1024}Ki',
         storage=config.ephemeral_storage or f'{psutil.disk_usage(str(config.data_dir)).total // 1024}Ki',
         pods=config.pods,
-        machine_id=_line(env, '/etc/machine-id').replace('-', ''),
+        machine_id=_machine_id(config, env),
         boot_id=_line(env, '/proc/sys/kernel/random/boot_id'),
         kernel=platform.release(),
         os_image=_os_image(env),
@@ -36,6 +36,14 @@ def describe(config: NodeConfig, env: Env) -> Machine:
 def architecture() -> str:
     """The processor architecture, as Go names it."""
     return _ARCHITECTURES.get(platform.machine(), platform.machine())
+
+
+def _machine_id(config: NodeConfig, env: Env) -> str:
+    """The machine's id. A node with a root directory of its own has an id of its own."""
+    found = _line(env, '/etc/machine-id').replace('-', '')
+    return (
+        hashlib.sha256(f'{found} {config.name}'.encode()).hexdigest()[:32] if config.pod_network == 'private' else found
+    )
 
 
 def _line(env: Env, path: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from kclient.events import EventRecorder
 from kcore.contracts.programs import MachinePrograms
@@ -15,6 +15,7 @@ from kcore.meta.objects import Obj
 from kcore.turns import Turns
 from knode.images.store import ImageStore
 from knode.localvolumes.store import Store
+from knode.logs.directory import LogDirectory
 from knode.logs.store.collector import LogCollector
 from knode.node.addresses import AddressPool
 from knode.node.errors import ShimError
@@ -27,6 +28,9 @@ from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.watches import OnChange, Ref
 from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT
+
+if TYPE_CHECKING:
+    from knode.runtime.node_root import NodeRoot
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
 """Starts are limited so that the first pods of a burst start soon.
@@ -94,6 +98,9 @@ class Host:
     logs: LogCollector | None = None
     root: Path | None = None
     """The directory that stands for `/` in the host paths of a simulated machine."""
+    log_directory: LogDirectory | None = None
+    node_root: NodeRoot | None = None
+    """What host paths are resolved in, in the private mode."""
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
 
     async def driver_for(self, pod: Obj) -> RuntimeDriver:

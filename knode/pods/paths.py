@@ -21,8 +21,12 @@ class Paths:
         """The upper and the work directory of a container's overlay."""
         return self.work(container) / '.upper', self.work(container) / '.work'
 
+    @property
+    def logs(self) -> Path:
+        return self.root / 'logs'
+
     def log(self, container: str, attempt: int) -> Path:
-        return self.root / 'logs' / container / f'{attempt}.log'
+        return self.logs / container / f'{attempt}.log'
 
     def termination(self, container: str, attempt: int) -> Path:
         return self.root / 'containers' / container / f'.termination-{attempt}'

@@ -17,6 +17,7 @@ from knode.node.errors import ShimError
 from knode.node.linux import host as machine
 from knode.pods.checkpoint import FILE, Checkpoint
 from knode.pods.host import Host
+from knode.pods.logs import remove_logs
 from knode.pods.model import Verdict
 from knode.runtime.driver import Handle
 from knode.runtime.remains import end_all
@@ -50,6 +51,8 @@ class Salvage:
             if not (directory / FILE).exists() and not (shim and shim['containers']):  # it was being made or removed
                 await self._bury(directory.name)
         self._host.memory.sweep(known | self._shims.keys())
+        if self._host.log_directory is not None:
+            await remove_logs(self._host, self._host.log_directory.uids() - known - self._shims.keys())
         return usable
 
     def rebuild(self, pod: Obj) -> Checkpoint:
@@ -79,6 +82,7 @@ class Salvage:
         self._host.metrics.orphan_found()
         log.warning('stranger removed', directory=uid, killed=killed)
         await self._host.checkpoints.remove(uid)
+        await remove_logs(self._host, {uid})
         self._host.memory.remove(uid)
 
     async def _lacks_records(self, checkpoint: Checkpoint) -> bool:

@@ -11,7 +11,7 @@ from knode.pods import isolation
 from knode.pods.host import Host
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
-from knode.pods.volumes import etc, held
+from knode.pods.volumes import etc, held, sharing
 from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import Sandbox
@@ -48,6 +48,8 @@ class Sandboxes:
         state.checkpoint = replace(state.checkpoint, address=address, start_time=start_time)
         # No checkpoint yet: the next agent kills the shim of a pod directory without one.
         state.paths.root.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if host.log_directory is not None:
+            host.log_directory.open(state.pod, state.paths.logs)
         state.driver = await host.driver_for(state.pod)
         memory = in_memory(state) | {str(path): 0 for path in held.mount_points(host, state)}
         await self._volumes.set_up(state.pod)
@@ -82,4 +84,5 @@ class Sandboxes:
             memory, hostname=etc.hostname(pod), host_pids=bool(pod['spec'].get('hostPID')),
             host_ipc=not isolation.wants_own_ipc(pod), address=state.address,
             own_network=own_network and can.isolates_network, sysctls=isolation.sysctls(pod),
+            shared=sharing.shared(self._host, state), node_root=sharing.node_namespace(self._host, state),
         )  # fmt: skip

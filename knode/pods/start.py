@@ -8,7 +8,7 @@ from kclient.errors import ClientError
 from knode.node.errors import ContainerConfigError, NodeError, RunError
 from knode.pods.confinement import Confinement
 from knode.pods.host import Host
-from knode.pods.logs import collect_log, finish_logs
+from knode.pods.logs import collect_log, finish_logs, link_log
 from knode.pods.model import WHERE, Start, Wait
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
@@ -60,6 +60,7 @@ class Starter:
         except RunError as e:
             self._refuse(action, e)
             return None
+        link_log(self._host, state, record)
         self._announce(action, record)
         return record
 

@@ -24,7 +24,7 @@ from knode.pods.confinement import Confinement
 from knode.pods.deadline import EXCEEDED, deadline, is_overdue
 from knode.pods.host import Host
 from knode.pods.lifecycle import Lifecycle
-from knode.pods.logs import collect_log, finish_logs
+from knode.pods.logs import collect_log, finish_logs, remove_logs
 from knode.pods.model import Action, CloseSandbox, Decision, OpenSandbox, Resize, Start, Stop, Verdict, View
 from knode.pods.paths import Paths
 from knode.pods.plan import decide
@@ -264,6 +264,7 @@ class PodWorker:
             state.driver.forget(state.handle)
         await self._volumes.remove()
         await self._host.checkpoints.remove(state.uid)
+        await remove_logs(self._host, {state.uid})
         self._host.addresses.release(state.uid)
         log.info('pod removed')
 

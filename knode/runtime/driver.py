@@ -224,6 +224,10 @@ class Sandbox:
     own_network: bool = False
     """Whether the pod has its own network namespace. Otherwise its address is one of the machine's."""
     sysctls: Mapping[str, str] = field(default_factory=dict)
+    shared: Sequence[str] = ()
+    """The directories in which mounts pass from one container to the others."""
+    node_root: int = -1
+    """The descriptor of the mount namespace of the node's root directory, if the pod has volumes in it."""
 
 
 @dataclass(frozen=True, slots=True)

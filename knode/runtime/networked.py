@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
+from typing import Any
 
 from kcore.env import Env
 from knode.network.netns.networks import BACKLOG, PodNetworks
@@ -43,6 +44,14 @@ class Networked:
             raise
         finally:
             os.close(network)
+
+    async def errand(self, errand: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
+        """Run an errand in the user namespace of these pods; see `Zygote.errand`."""
+        try:
+            await self._prepared()
+        except NetworkError as e:
+            raise ShimError(f'pod network: {e}') from e
+        return await self._zygote.errand(errand, namespace)
 
     async def _prepared(self) -> PodNetworks:
         """The pod networks, with the holder and the zygote ready. Raises NetworkError."""

@@ -100,6 +100,7 @@ class ProcessDriver:
         self._env, self._cgroups = env, cgroups
         self._zygote = Zygote(env)
         self._networked = Networked(env, networks)
+        self.errand = self._networked.errand
         self._pods: dict[str, _Pod] = {}
 
     async def prepare(self) -> None:

@@ -67,7 +67,12 @@ class Zygote:
             request |= {'hostname': sandbox.hostname, 'own_ipc': own_ipc}
         if own_pids:
             request |= {'own_pids': True}
-        return await self._request(request, () if network < 0 else (network,))
+        request |= {'shared': sandbox.shared, 'node_root': sandbox.node_root >= 0}
+        return await self._request(request, [fd for fd in (network, sandbox.node_root) if fd >= 0])
+
+    async def errand(self, errand: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
+        """Run `knode.runtime.shim.node_root.run` in a fork, which ends with the connection. Raises ShimError."""
+        return await self._request({'errand': errand, 'node_root': namespace >= 0}, [namespace] * (namespace >= 0))
 
     async def probe(self) -> dict[str, str]:
         """What this machine gives containers: `knode.runtime.shim.probe.look`. Raises ShimError."""

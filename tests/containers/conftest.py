@@ -80,3 +80,22 @@ class Pods(World):
 async def pods(machine, registry):
     async with open_world(machine) as world:
         yield Pods(world, machine, registry)
+
+
+@pytest.fixture(scope='package')
+def private_machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
+    """A cluster in the private mode. Its nodes have the machine's folder `shared` at two paths."""
+    made = LocalCluster(tmp_path_factory.mktemp(f'private-{user}') / 'cluster', next(port_bases))
+    made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
+    (shared := made.data.parent / 'shared').mkdir()
+    made.settings['KNODE_POD_NETWORK'] = 'private'
+    made.settings['KNODE_NODE_MOUNTS'] = f'{shared}:/mnt/shared,{shared}:/mnt/read-only:ro'
+    made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry').stderr
+    yield made
+    made.down()
+
+
+@pytest.fixture
+async def private_pods(private_machine, registry):
+    async with open_world(private_machine) as world:
+        yield Pods(world, private_machine, registry)

@@ -1,11 +1,13 @@
-"""Volumes inside other volumes."""
+"""Volumes inside other volumes, propagation inside a pod, and the host paths of a node that shares its machine."""
 
 from __future__ import annotations
+
+import os
 
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from tests.conformance.pods import PATIENTLY, ended
+from tests.conformance.pods import PATIENTLY, ended, first, says
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
@@ -50,3 +52,66 @@ async def test_no_mount_point_is_made_in_a_read_only_host_path(pods, tmp_path):
     await pods.create('p', 'true', volumes=volumes, container=container)
     assert '/host/new: read-only file system' in ended(await pods.phase('p', 'Failed'))['message']
     assert not [*tmp_path.iterdir()]
+
+
+def host_paths(**paths):
+    """hostPath volumes by name, from a path or from (path, type)."""
+    pairs = {name: (path, '') if isinstance(path, str) else path for name, path in paths.items()}
+    return [{'name': name, 'hostPath': {'path': path, 'type': kind}} for name, (path, kind) in pairs.items()]
+
+
+async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_machine(pods):
+    await pods.create('app', 'sh', '-c', 'echo hello; trap exit TERM; sleep 600 & wait')
+    pod = await pods.running('app')
+    await says(pods, 'app', 'hello')
+    machine = sorted({*os.listdir('/var/log')})
+    folder = f'{pods.namespace}_app_{pod["metadata"]["uid"]}'
+    link = f'app_{pods.namespace}_c-{first(pod)["containerID"].rpartition("/")[2]}.log'
+    await pods.idle(
+        nodeName=pod['spec']['nodeName'],
+        volumes=host_paths(all='/var/log/', pods=('/var/log/pods', 'Directory'), links='/var/log/containers'),
+        container=mounted(
+            ('all', '/var/log'), ('pods', '/pods'), ('links', '/links'), ('all', '/sub', {'subPath': 'pods'})
+        ),
+    )  # fmt: skip
+    found = pods.sh('p', f'cat /var/log/containers/{link} /links/{link} /pods/{folder}/c/0.log /sub/{folder}/c/0.log')
+    assert [line.partition(' ')[2] for line in found.splitlines()] == ['stdout F hello'] * 4
+    assert pods.sh('p', f'readlink /links/{link}') == f'/var/log/pods/{folder}/c/0.log'
+    assert set(pods.sh('p', 'ls -A /var/log').splitlines()) >= {n for n in machine if os.path.isfile(f'/var/log/{n}')}
+    assert pods.sh('p', 'for d in /pods /sub /var/log/pods; do touch $d/x 2>&- && echo $d; done; true') == ''
+    await pods.delete('app')
+    await until(
+        lambda: pods.sh('p', 'ls /pods /links'),
+        lambda names: f'{pods.namespace}_app' not in names and link not in names,
+    )
+    assert sorted(os.listdir('/var/log')) == machine
+
+
+async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_reader(pods):
+    volumes = host_paths(v='/sys/new')
+    assert await pods.script('ls -A /v', volumes=volumes, container=mounted(('v', '/v', {'readOnly': True}))) == []
+    await pods.create('q', 'true', volumes=volumes, container=mounted(('v', '/v')))
+    message = await pods.event('FailedMount')
+    assert '/sys/new: ' in message
+    assert '--pod-network private' in message
+
+
+async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(pods, tmp_path):
+    container = mounted(('v', '/v', {'mountPropagation': 'Bidirectional'}), securityContext={'privileged': True})
+    await pods.create('p', 'true', volumes=host_paths(v=str(tmp_path)), container=container)
+    assert '--pod-network private' in await pods.event('Failed')
+
+
+@pytest.mark.needs('mount')
+async def test_a_sidecars_mount_in_an_empty_dir_reaches_the_containers_that_ask_for_it(pods):
+    def container(name, propagation):
+        mounts = mounted(('v', '/v', {'mountPropagation': propagation}), securityContext={'privileged': True})
+        return {'name': name, 'image': pods.registry.image('shell'), 'command': ['sleep', '600'], **mounts}
+
+    containers = [container('a', 'Bidirectional'), container('b', 'HostToContainer'), container('c', 'None')]
+    await pods.idle(containers=containers, volumes=[{'name': 'v', 'emptyDir': {}}])
+    for name in 'ab':
+        pods.sh('p', f'mkdir /v/{name}; mount -t tmpfs x /v/{name}; touch /v/{name}/of-{name}', '-c', name)
+    assert [pods.sh('p', 'ls /v/*/* 2>&- || true', '-c', name).split() for name in 'abc'] == [
+        ['/v/a/of-a'], ['/v/a/of-a', '/v/b/of-b'], [],
+    ]  # fmt: skip

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage.stores import RETRY, Refusal, is_ready, nodes_of, order
 from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
-from kcore.contracts.localvolumes import LOCALVOLUMES, STORE, claim_key, directory_of, store_of_node
+from kcore.contracts.localvolumes import LOCALVOLUMES, OWN_ROOT, STORE, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
@@ -89,14 +89,21 @@ def _only_store(c: Ctx, volume: Obj) -> list[str]:
     return stores
 
 
+def _places(c: Ctx, volume: Obj, store: str) -> dict[str, str]:
+    """The nodes of a store that have the directory, by a unique name. An empty one stands for any node of the store."""
+    nodes = [] if store_of(volume) else [n for n in nodes_of(c, store) if OWN_ROOT in annotations_of(n)]
+    return {uid_of(n): name_of(n) for n in nodes if admits(volume, name_of(n), labels_of(n))} or {store: ''}
+
+
 async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
     if not stores:
         raise Refusal('no node has its directory')
     path = status_of(c.get(LOCALVOLUMES, name_of(volume)) or {}).get('path') or directory_of(volume)
-    orders = {store: c.get(LOCALVOLUMES, prefix + store) for store in stores}
-    for store, local in orders.items():
+    places = {prefix + name: (store, node) for store in stores for name, node in _places(c, volume, store).items()}
+    orders = {name: c.get(LOCALVOLUMES, name) for name in places}
+    for name, local in orders.items():
         if local is None:
-            await order(c, prefix + store, store, recycle=path, owner=name_of(volume))
+            await order(c, name, *places[name], recycle=path, owner=name_of(volume))
         elif error := status_of(local).get('error'):
             raise Refusal(error)
     if all(local and is_ready(local) for local in orders.values()):

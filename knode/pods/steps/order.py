@@ -16,7 +16,7 @@ from knode.pods.steps.shared_memory import SharedMemory
 from knode.pods.steps.step import Step
 from knode.pods.steps.surroundings import surroundings
 from knode.pods.steps.termination import termination
-from knode.pods.steps.volumes import volumes
+from knode.pods.steps.volumes import Mounts
 
 
 def steps(host: Host) -> tuple[Step, ...]:
@@ -27,7 +27,7 @@ def steps(host: Host) -> tuple[Step, ...]:
         surroundings,
         Command(host),
         Limits(host),
-        volumes,
+        Mounts(host),
         SharedMemory(host),
         Names(host),
         termination,

@@ -6,17 +6,21 @@ import contextlib
 import os
 from collections.abc import Mapping
 from dataclasses import replace
+from pathlib import Path
 
 import structlog
 
 from kcore.meta.objects import Obj
+from knode.logs.directory import OWN, VAR_LOG
 from knode.node.errors import ContainerConfigError
 from knode.pods.expand import expand, names
+from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.pods.volumes.types.content import CONTENT_KINDS
 from knode.pods.volumes.types.empty_dir import in_memory
-from knode.runtime.driver import ContainerSpec, Mount
+from knode.pods.volumes.types.host_path import below_logs
+from knode.runtime.driver import Capabilities, ContainerSpec, Mount
 from knode.runtime.shim.mounts import MountError, open_beneath
 
 log = structlog.get_logger('knode.volumes')
@@ -27,42 +31,79 @@ NO_MOUNTS = Note(
 )
 
 
-async def volumes(state: PodState, container: Container, spec: ContainerSpec) -> Described:
-    known = {v['name']: v for v in state.pod['spec'].get('volumes') or ()}
-    can = state.driver.capabilities
-    isolates = can.isolates_fs or can.simulated
-    env: dict[str, str] = {}
-    mounts = []
-    for m in container.spec.get('volumeMounts') or ():
-        _check(m, known, isolates=isolates)
-        root, sub = state.paths.volumes / m['name'], sub_path(m, spec.env)
-        if sub and can.simulated and (root / sub).resolve().is_relative_to(root.resolve()):  # real pods leave links
-            with contextlib.suppress(FileExistsError):
-                (root / sub).mkdir(parents=True)
-        elif sub and str(root) not in in_memory(state):  # what is in memory is only reached from inside the pod
-            _prepare(m, container.spec, str(root), sub)
-        env[f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'] = str(root / sub)
-        deep = m.get('recursiveReadOnly', 'Disabled') != 'Disabled'
-        own = any(kind in known[m['name']] for kind in (*CONTENT_KINDS, 'emptyDir'))
-        mounts.append(Mount(str(root), m['mountPath'], _is_read_only(m, known[m['name']]), sub, deep, own))
-    if spec.root is None:
-        spec = replace(spec, env={**env, **spec.env})
-    if isolates:
-        return replace(spec, mounts=(*spec.mounts, *mounts)), ()
-    return spec, [NO_MOUNTS] if mounts else ()
+class Mounts:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
+        known = {v['name']: v for v in state.pod['spec'].get('volumes') or ()}
+        can = state.driver.capabilities
+        isolates = can.isolates_fs or can.simulated
+        env: dict[str, str] = {}
+        mounts: list[Mount] = []
+        for m in container.spec.get('volumeMounts') or ():
+            self._check(m, known, can)
+            volume, sub = known[m['name']], sub_path(m, spec.env)
+            env[f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'] = str(state.paths.volumes / m['name'] / sub)
+            mount = _mount(state, m, volume, sub)
+            if (root := self._host.node_root) is not None and (path := root.inside(Path(mount.source))):
+                mounts.append(replace(mount, source=path, within=str(root.directory)))
+            elif 'hostPath' in volume and (logs := self._logs(mount, f'{volume["hostPath"]["path"]}/{sub}')):
+                mounts[:0] = logs  # so that the container's own mounts at these paths cover them
+            else:
+                _prepare(state, mount, m['name'], spec.name)
+                mounts.append(mount)
+        if spec.root is None:
+            spec = replace(spec, env={**env, **spec.env})
+        if isolates:
+            return replace(spec, mounts=(*spec.mounts, *mounts)), ()
+        return spec, [NO_MOUNTS] if mounts else ()
+
+    def _check(self, m: Obj, known: Mapping[str, Obj], can: Capabilities) -> None:
+        name = m['name']
+        if name not in known:
+            raise ContainerConfigError(f"volumeMount {name} not found among the pod's volumes")
+        if m.get('mountPropagation') == 'Bidirectional' and not can.simulated:
+            if not can.isolates_fs:
+                raise ContainerConfigError(f'mountPropagation Bidirectional of "{name}": this node mounts nothing')
+            if 'hostPath' in known[name] and self._host.node_root is None:
+                raise ContainerConfigError(
+                    f'mountPropagation Bidirectional of "{name}" would change the mounts of the machine; '
+                    'with --pod-network private each node has a root directory of its own, in which mounts propagate'
+                )
+        if m.get('recursiveReadOnly') == 'Enabled' and not (can.isolates_fs or can.simulated):
+            raise ContainerConfigError(f'recursive read-only mount of "{name}": this node mounts nothing')
+
+    def _logs(self, mount: Mount, path: str) -> list[Mount]:
+        """The mounts that show the pods' logs in the machine's /var/log, if `path` is that or in their directories."""
+        if (logs := self._host.log_directory) is None:
+            return []
+        root = str(logs.root)
+        if rest := below_logs(path):
+            return [replace(mount, source=root, sub_path=rest, read_only=mount.read_only or rest.startswith('pods'))]
+        if Path(path) != Path(VAR_LOG):
+            return []
+        mount = replace(mount, source=VAR_LOG, sub_path='')
+        own = [replace(mount, source=f'{root}/{name}', target=f'{mount.target}/{name}') for name in OWN]
+        own[0] = replace(own[0], read_only=True)  # the agent and the shims follow the paths in `pods`
+        if all(os.path.isdir(f'{VAR_LOG}/{name}') for name in OWN):
+            return [mount, *own]
+        names = logs.stand_in(Path(VAR_LOG))
+        others = [replace(mount, source=f'{VAR_LOG}/{name}', target=f'{mount.target}/{name}') for name in names]
+        return [replace(mount, source=root, own=True), *others, *own]
 
 
-def _check(m: Obj, known: Mapping[str, Obj], *, isolates: bool) -> None:
-    if m['name'] not in known:
-        raise ContainerConfigError(f"volumeMount {m['name']} not found among the pod's volumes")
-    if m.get('mountPropagation') == 'Bidirectional':
-        raise ContainerConfigError(f'mountPropagation Bidirectional of "{m["name"]}": this node shares no mounts')
-    if m.get('recursiveReadOnly') == 'Enabled' and not isolates:
-        raise ContainerConfigError(f'recursive read-only mount of "{m["name"]}": this node mounts nothing')
+def _mount(state: PodState, m: Obj, volume: Obj, sub: str) -> Mount:
+    deep, propagation = m.get('recursiveReadOnly', 'Disabled') != 'Disabled', m.get('mountPropagation') or 'None'
+    return Mount(
+        str(state.paths.volumes / m['name']), m['mountPath'], _is_read_only(m, volume), sub, deep,
+        own=any(kind in volume for kind in CONTENT_KINDS) or ('emptyDir' in volume and not deep),
+        propagation='' if propagation == 'None' else propagation,
+    )  # fmt: skip
 
 
 def _is_read_only(m: Obj, volume: Obj) -> bool:
-    claim = volume.get('persistentVolumeClaim') or {}
+    claim = volume.get('persistentVolumeClaim') or volume.get('csi') or {}
     return bool(any(k in volume for k in CONTENT_KINDS) or claim.get('readOnly') or m.get('readOnly'))
 
 
@@ -82,11 +123,18 @@ def sub_path(m: Obj, env: Mapping[str, str]) -> str:
     return str(sub)
 
 
-def _prepare(m: Obj, c: Obj, root: str, sub: str) -> None:
-    """Make the directory, so that an error shows before the container is started."""
-    try:
-        os.close(open_beneath(root, sub))
-    except (MountError, OSError) as e:
-        log.info('subPath refused', root=root, sub_path=sub, err=str(e))  # upstream keeps the reason from the pod, too
-        text = f'failed to prepare subPath for volumeMount "{m["name"]}" of container "{c["name"]}"'
-        raise ContainerConfigError(text) from e
+def _prepare(state: PodState, mount: Mount, volume: str, container: str) -> None:
+    """Make the directory of a subPath, so that an error shows before the container is started."""
+    root, sub = Path(mount.source), mount.sub_path
+    if not sub:
+        return
+    if state.driver.capabilities.simulated and (root / sub).resolve().is_relative_to(root.resolve()):
+        with contextlib.suppress(FileExistsError):  # real pods leave links
+            (root / sub).mkdir(parents=True)
+    elif mount.source not in in_memory(state):  # what is in memory is only reached from inside the pod
+        try:
+            os.close(open_beneath(mount.source, sub))
+        except (MountError, OSError) as e:
+            log.info('subPath refused', root=mount.source, sub_path=sub, err=str(e))  # as upstream, not in the event
+            text = f'failed to prepare subPath for volumeMount "{volume}" of container "{container}"'
+            raise ContainerConfigError(text) from e

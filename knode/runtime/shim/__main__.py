@@ -6,7 +6,8 @@ Without one containers get no namespaces.
 With further arguments it enters the user namespace of the pods' networks instead, and its shims keep them alive.
 Requests arrive on descriptor 0, a packet each, one JSON object: `{"directory": "…", "memory": {}, "own_pids": true,
 "own_ipc": true, "hostname": "web-0"}`. With each comes one end of a connection, on which its fork answers as `status`
-would; it is the shim's first. Behind it comes the network namespace of a pod that has its own. At the end of the
+would; it is the shim's first. Behind it comes the network namespace of a pod that has its own, and last,
+with `node_root`, the mount namespace of the node's root. At the end of the
 packets (the agent is gone) the zygote ends; its shims stay.
 """
 
@@ -25,7 +26,7 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
 
 from knode.node.linux import host, userns
-from knode.runtime.shim import kernel, mounts
+from knode.runtime.shim import kernel, mounts, node_root
 from knode.runtime.shim.client import Client, receive
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.core import Shim
@@ -63,6 +64,7 @@ def main() -> None:
         try:
             if kernel.fork_into(_namespaces(request)) == 0:
                 control.close()
+                request['node_root'] = fds.pop() if request.get('node_root') else -1
                 for network in fds[1:]:
                     kernel.join(network, kernel.CLONE_NEWNET)
                     os.close(network)
@@ -98,6 +100,9 @@ def _answer(request: dict[str, Any], agent: Client) -> None:
             from knode.runtime.shim import probe  # noqa: PLC0415 — needed once, in this fork alone
 
             agent.send({'id': 0, 'ok': probe.look()})
+        elif 'errand' in request:
+            agent.send({'id': 0, 'ok': node_root.run(request['errand'], request['node_root'])})
+            agent.wait_for_close()  # the agent opens our descriptors through /proc
         else:
             _be_shim(request, agent)
         os._exit(0)
@@ -112,14 +117,16 @@ def _answer(request: dict[str, Any], agent: Client) -> None:
 def _be_shim(request: dict[str, Any], agent: Client) -> None:
     try:
         os.setsid()
+        if in_node := request['node_root'] >= 0:
+            node_root.enter(request['node_root'])
         if request.get('hostname'):
             kernel.set_hostname(request['hostname'])
         for name, value in request['sysctls'].items():
             host.write_file(f'/proc/sys/{name.replace(".", "/")}', value)
         os.chdir(request['directory'])  # the socket's path may be longer than the 108 bytes that the kernel takes
         listener = _listen()
-        if request['memory']:
-            mounts.hold_in_memory(request['memory'])
+        if request['memory'] or request['shared']:
+            mounts.separate_pod(request['memory'], request['shared'], in_node=in_node)
     except OSError as e:
         agent.send({'id': 0, 'error': f'pod sandbox: {e.strerror}: {e.filename or request["directory"]}'})
     else:

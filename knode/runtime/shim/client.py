@@ -110,6 +110,11 @@ class Client:
         except OSError:
             self.broken = True
 
+    def wait_for_close(self) -> None:
+        """Block until the other side closes the connection."""
+        self._sock.setblocking(True)
+        self.receive()
+
     def close(self) -> None:
         for fd in self._fds:
             os.close(fd)

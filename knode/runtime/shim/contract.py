@@ -5,3 +5,5 @@ MARK = 'KUBELING_CONTAINER'
 """Environment variable that tells to which container a process belongs, wherever it ends up in the process tree."""
 TERM_GRACE_S = 5.0
 """The containers' grace period when the shim itself gets SIGTERM."""
+NODE_ROOT_FD = 200
+"""The descriptor under which a shim keeps the mount namespace of its node's root directory."""

@@ -193,19 +193,24 @@ def _make_like(root: int, parent: int, name: str) -> None:
     os.close(fd)
 
 
-def hold_in_memory(volumes: Mapping[str, int]) -> None:
-    """Enter a mount namespace in which each of these directories is a tmpfs. For a shim, before its first container.
+def separate_pod(volumes: Mapping[str, int], shared: Sequence[str], *, in_node: bool) -> None:
+    """Enter the pod's mount namespace. For a shim, before its first container. Raises OSError.
 
-    volumes:  path → most bytes; 0: as much as the kernel gives.
-    Raises:   OSError.
+    volumes:  the directories that become a tmpfs, with their most bytes; 0: as much as the kernel gives.
+    shared:   the directories in which mounts pass from one container of the pod to the others.
+    in_node:  the caller is in the namespace of a node's root, where only that root is shared, and has to stay so.
     """
     kernel.unshare(kernel.CLONE_NEWNS)
-    kernel.mount('none', '/', flags=MS_REC | MS_SLAVE)
+    if not in_node:
+        kernel.mount('none', '/', flags=MS_REC | MS_SLAVE)
     for path, size_bytes in volumes.items():
         like = os.stat(path)
         size = f',size={size_bytes}' if size_bytes else ''
         options = f'mode={like.st_mode & 0o7777:o},gid={like.st_gid}{size}'
         kernel.mount('tmpfs', path, 'tmpfs', MS_NOSUID | MS_NODEV, options)
+    for path in shared:
+        kernel.mount(path, path, flags=MS_BIND | MS_REC)
+        kernel.mount('none', path, flags=MS_REC | kernel.MS_SHARED)
 
 
 def _make_room(there: str, missing: Sequence[str], directory: bool) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kcore.contracts.localvolumes import SIMULATED, store_of
 from kcore.meta.objects import get_path, name_of
@@ -12,8 +13,11 @@ from knode.localvolumes.store import perform
 from knode.node.errors import VolumeError
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.empty_dir import empty_dir
-from knode.pods.volumes.types.host_path import link
+from knode.pods.volumes.types.host_path import MISSING, mount, of_machine
 from knode.pods.volumes.types.volume import Volume
+
+if TYPE_CHECKING:
+    from knode.runtime.node_root import NodeRoot, Opened
 
 
 async def claim(volume: Volume) -> None:
@@ -22,24 +26,37 @@ async def claim(volume: Volume) -> None:
     if spec.get('volumeMode') == 'Block':
         raise VolumeError(f'volumeMode Block of persistent volume "{name}" is not supported')
     if volume.host.root is not None and 'hostPath' not in spec:  # a simulated machine mounts every kind
-        link(volume, {'path': f'/.volumes/{name}'})
+        await mount(volume, {'path': f'/.volumes/{name}'})
     elif store_of(found) == SIMULATED:
         await empty_dir(volume)
     elif 'hostPath' in spec:
-        link(volume, spec['hostPath'])
+        await mount(volume, spec['hostPath'])
+    elif 'local' in spec and volume.host.node_root is not None and not store_of(found):
+        await _local_of_node(volume, volume.host.node_root, name, spec['local']['path'])
     elif 'local' in spec:
         # The path in the spec is immutable, and out of date once the store was moved.
         path = store.data(name) if store is not None and store_of(found) else spec['local']['path']
         if not volume.host.env.disk.exists(Path(path)):
             raise VolumeError(f'path "{path}" of persistent volume "{name}" does not exist on this node')
-        await _apply_group(volume, path)
-        link(volume, {'path': path, 'type': 'Directory'})
+        await apply_group(volume, path)
+        volume.lead_to(of_machine(Path(path), 'Directory'))
     else:
         raise VolumeError(f'persistent volume "{name}": only hostPath and local are supported by this node')
 
 
-async def _apply_group(volume: Volume, path: str) -> None:
-    """Apply `fsGroup`.
+async def _local_of_node(volume: Volume, root: NodeRoot, name: str, path: str) -> None:
+    try:
+        async with root.open(path) as found:
+            await apply_group(volume, str(root.outside(found.path)), found)
+    except FileNotFoundError:
+        raise VolumeError(
+            f'path "{path}" of persistent volume "{name}" does not exist on this node. {MISSING}'
+        ) from None
+    volume.lead_to(root.outside(found.path))
+
+
+async def apply_group(volume: Volume, path: str, opened: Opened | None = None) -> None:
+    """Apply `fsGroup` to a directory. opened: the same, if it lies in the node's root.
 
     Upstream skips a volume that another pod has mounted (pkg/volume/local); we do only if its root matches.
     """
@@ -47,7 +64,8 @@ async def _apply_group(volume: Volume, path: str) -> None:
     if 'fsGroup' not in wishes or volume.source.get('readOnly'):
         return
     always = wishes.get('fsGroupChangePolicy') != 'OnRootMismatch' and not _is_mounted(volume, path)
-    (result,) = await perform(('give_to_group', path, wishes['fsGroup'], always))
+    call = 'give_to_group', opened.pinned if opened else path, wishes['fsGroup'], always
+    (result,) = await perform(call, fds=[opened.fd] if opened else [])
     if 'error' in result:
         raise VolumeError(f'applyFSGroup failed: {result["error"]}')
 

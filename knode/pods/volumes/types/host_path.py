@@ -1,14 +1,25 @@
-"""`hostPath`: a path of the host."""
+"""`hostPath`: a path of the node's root directory in the private mode, and else of the machine.
+
+Source: pkg/volume/hostpath. The runtime, containerd, creates a missing path that has no type.
+"""
 
 from __future__ import annotations
 
+import errno
+import os
 import stat
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kcore.meta.objects import Obj
-from knode.node.errors import VolumeError
+from knode.logs.directory import OWN, VAR_LOG
+from knode.node.errors import VolumeError, os_text
+from knode.pods.model import containers_of
 from knode.pods.volumes.types.volume import Volume
+
+if TYPE_CHECKING:
+    from knode.runtime.node_root import Missing, NodeRoot
 
 HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
     **dict.fromkeys(('Directory', 'DirectoryOrCreate'), (stat.S_ISDIR, 'a directory')),
@@ -18,26 +29,86 @@ HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
     'BlockDevice': (stat.S_ISBLK, 'a block device'),
 }
 """`hostPath.type` → what the path has to be."""
+CREATED: Mapping[str, Missing] = {'': 'directory', 'DirectoryOrCreate': 'directory', 'FileOrCreate': 'file'}
+REFUSED = (
+    "A hostPath is a path of the machine, used with the agent's rights. Prepare it there, use a PersistentVolumeClaim, "
+    'or give each node a root directory of its own with --pod-network private'
+)
+MISSING = "It is a path of the node's own root directory; --mount MACHINE_PATH:NODE_PATH adds one of the machine"
 
 
 async def host_path(volume: Volume) -> None:
-    link(volume, volume.source)
+    await mount(volume, volume.source)
 
 
-def link(volume: Volume, source: Obj) -> None:
-    path, target, kind = volume.path, Path(source['path']), source.get('type') or ''
-    if volume.host.root is not None:  # a simulated machine has every path
-        target, kind = volume.host.root / target.relative_to(target.anchor), ''
-    if kind == 'DirectoryOrCreate':
-        target.mkdir(mode=0o755, parents=True, exist_ok=True)
-    elif kind == 'FileOrCreate' and not target.exists():
-        target.touch(mode=0o644)
-    if kind in HOST_KINDS:
-        holds, words = HOST_KINDS[kind]
-        if not target.exists() or not holds(target.stat().st_mode):
-            raise VolumeError(f'hostPath type check failed: {target} is not {words}')
-    elif not target.exists():
-        target.mkdir(mode=0o755, parents=True)
-    volume.host.env.disk.mkdir(path.parent)
-    path.unlink(missing_ok=True)
-    path.symlink_to(target)
+async def mount(volume: Volume, source: Obj) -> None:
+    """Check or create the path of a `hostPath` source, and make the volume lead to it."""
+    path, kind, host = source['path'], source.get('type') or '', volume.host
+    if host.node_root is not None:
+        target = await _of_node(host.node_root, path, kind)
+    elif host.root is not None:  # a simulated machine has every path
+        target = of_machine(host.root / path.lstrip('/'), '')
+    elif host.log_directory is not None and (rest := below_logs(path)):
+        target = host.log_directory.root / rest
+        _check(path, kind or 'Directory' * (not target.exists()), _mode(target))
+    else:
+        try:
+            target = of_machine(Path(path), kind)
+        except OSError as e:
+            if e.errno not in {errno.EACCES, errno.EPERM, errno.EROFS}:
+                raise
+            if kind or not _is_only_read(volume) or not _is_missing(path):
+                raise VolumeError(f'{os_text(e)}. {REFUSED}') from e
+            target = volume.state.paths.root / '.empty'  # what the pod would see in the new directory
+            host.env.disk.mkdir(target, 0o755)
+    volume.lead_to(target)
+
+
+def below_logs(path: str) -> str:
+    """The rest of a path after /var/log if it lies in the pods' log directories; else empty."""
+    names = [name for name in path.split('/') if name not in {'', '.'}]
+    return '/'.join(names[2:]) if '/'.join(('', *names[:2])) == VAR_LOG and set(names[2:3]) & set(OWN) else ''
+
+
+async def _of_node(root: NodeRoot, path: str, kind: str) -> Path:
+    try:
+        async with root.open(path, CREATED.get(kind, '')) as found:
+            _check(path, kind, os.fstat(found.fd).st_mode)
+    except (FileNotFoundError, NotADirectoryError):
+        if kind not in CREATED:
+            _check(path, kind, 0, f'. {MISSING}')
+        raise
+    return root.outside(found.path)
+
+
+def of_machine(target: Path, kind: str) -> Path:
+    if kind in CREATED and not target.exists():
+        if CREATED[kind] == 'file':
+            target.touch(mode=0o644)
+        else:
+            target.mkdir(mode=0o755, parents=True, exist_ok=True)
+    _check(str(target), kind, _mode(target))
+    return target
+
+
+def _mode(path: Path) -> int:
+    return path.stat().st_mode if path.exists() else 0
+
+
+def _check(path: str, kind: str, mode: int, advice: str = '') -> None:
+    if kind and not HOST_KINDS[kind][0](mode):
+        raise VolumeError(f'hostPath type check failed: {path} is not {HOST_KINDS[kind][1]}{advice}')
+
+
+def _is_only_read(volume: Volume) -> bool:
+    mounts = (m for c, _ in containers_of(volume.pod['spec']) for m in c.get('volumeMounts') or ())
+    return all(m.get('readOnly') for m in mounts if m['name'] == volume.spec['name'])
+
+
+def _is_missing(path: str) -> bool:
+    """Whether a path is known not to exist, which one behind a closed directory is not."""
+    try:
+        os.lstat(path)
+    except OSError as e:
+        return e.errno == errno.ENOENT
+    return False

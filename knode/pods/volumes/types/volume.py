@@ -44,6 +44,12 @@ class Volume:
         """What containers mount: a directory that the type makes, or a symlink."""
         return self.state.paths.volumes / str(self.spec['name'])
 
+    def lead_to(self, target: Path) -> None:
+        """Make `path` a link to what lies outside the pod's directory."""
+        self.host.env.disk.mkdir(self.path.parent)
+        self.path.unlink(missing_ok=True)
+        self.path.symlink_to(target)
+
     @property
     def gid(self) -> int | None:
         """The group of its files. An ordinary user can give only its own, which containers then get, too."""

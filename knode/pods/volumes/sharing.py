@@ -1,0 +1,27 @@
+"""What the sandbox of a pod needs so that mounts propagate."""
+
+from __future__ import annotations
+
+from knode.pods.host import Host
+from knode.pods.model import containers_of
+from knode.pods.state import PodState
+
+
+def in_node(host: Host, state: PodState, name: str) -> str:
+    """The path of a volume in the node's root directory; empty if it lies elsewhere."""
+    return host.node_root.inside(state.paths.volumes / name) if host.node_root is not None else ''
+
+
+def node_namespace(host: Host, state: PodState) -> int:
+    """The mount namespace of the node's root directory if a volume of the pod lies in it; else -1."""
+    used = any(in_node(host, state, volume['name']) for volume in state.pod['spec'].get('volumes') or ())
+    return host.node_root.namespace if host.node_root is not None and used else -1
+
+
+def shared(host: Host, state: PodState) -> list[str]:
+    """The volumes outside the node's root directory in which a container's mounts reach the pod's other containers."""
+    if not state.driver.capabilities.isolates_fs:
+        return []
+    mounts = (m for c, _ in containers_of(state.pod['spec']) for m in c.get('volumeMounts') or ())
+    names = {m['name'] for m in mounts if m.get('mountPropagation') == 'Bidirectional'}
+    return [str(state.paths.volumes / name) for name in sorted(names) if not in_node(host, state, name)]

@@ -1,0 +1,172 @@
+"""The root directory of a node in the private mode: what `hostPath`, `local` volumes and CSI drivers call `/`.
+
+Its files lie in the agent's data directory. Its mounts exist only in a namespace (`knode.runtime.shim.node_root`) that
+the agent cannot enter, so forks of the zygote open paths for it. They resolve every link inside the root.
+The namespace is made when the first pod needs it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import glob
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+from kcore.contracts import nodemounts
+from kcore.env import Env
+from knode.node.config import NodeConfig
+from knode.node.errors import ShimError
+from knode.node.linux import host
+from knode.runtime.shim.contract import NODE_ROOT_FD
+from knode.runtime.shim.state import STATE_FILE, latest
+from knode.runtime.shim_client import ShimConnection
+
+Ask = Callable[[dict[str, Any], int], Awaitable[tuple[ShimConnection, Any]]]
+"""Runs an errand in a mount namespace, or -1 for none. The errand's process lives until the connection is closed."""
+Missing = Literal['directory', 'file', '']
+
+KUBELET = '/var/lib/kubelet'
+DIRECTORIES = (
+    '/boot', '/etc/cni/net.d', '/etc/kubernetes', '/home', '/mnt', '/opt/cni/bin', '/root', '/run/lock', '/srv',
+    '/usr/lib/modules', '/usr/local/bin', '/usr/src', '/var/tmp',  # noqa: S108 — the node's own
+    *(f'{KUBELET}/{name}' for name in ('device-plugins', 'plugins', 'plugins_registry', 'pod-resources', 'pods')),
+)  # fmt: skip
+LINKS = {
+    '/bin': 'usr/bin', '/lib': 'usr/lib', '/lib64': 'usr/lib64', '/sbin': 'usr/sbin', '/var/lock': '../run/lock',
+    '/var/run': '../run',
+}  # fmt: skip
+OF_KERNEL = ('/dev', '/proc', '/sys')
+READ_ONLY = (
+    '/boot', '/etc/alternatives', '/etc/localtime', '/etc/os-release', '/etc/pki', '/etc/ssl/certs', '/etc/timezone',
+    '/lib/modules', '/usr/bin', '/usr/lib/*-linux-gnu', '/usr/lib/ld-*', '/usr/lib/os-release', '/usr/lib64',
+    '/usr/sbin', '/usr/share/ca-certificates', '/usr/share/zoneinfo', '/usr/src',
+)  # fmt: skip
+"""What a node shows of the machine, where that has it. The programs are for `kubectl debug node` and `chroot /host`."""
+
+
+class Opened(NamedTuple):
+    fd: int
+    """An O_PATH descriptor."""
+    path: str
+    """The path in the node, without links."""
+
+    @property
+    def pinned(self) -> str:
+        """A path by which this process, and a child that inherits `fd`, reach the file."""
+        return f'/proc/self/fd/{self.fd}'
+
+
+class NodeRoot:
+    def __init__(self, config: NodeConfig, env: Env, ask: Ask, *, machine_id: str, logs: Path) -> None:
+        """logs: the directory with `pods` and `containers`."""
+        self.directory = config.data_dir / 'root'
+        self.namespace = -1
+        """The descriptor of the mount namespace, once an errand has run."""
+        self.used = asyncio.Event()
+        """Set when the directory exists."""
+        self._mounts = [nodemounts.parse(text) for text in config.node_mounts]
+        self._config, self._env, self._ask = config, env, ask
+        self._machine_id, self._logs = machine_id, logs
+        self._furnishing = asyncio.Lock()
+        self._furnished = False
+        if env.disk.exists(self.directory):
+            self.used.set()
+
+    def outside(self, path: str) -> Path:
+        """Where a resolved path of the node lies in the mount namespace."""
+        return self.directory / path.lstrip('/')
+
+    def inside(self, link: Path) -> str:
+        """The path in the node to which a pod's volume leads; empty for other volumes."""
+        if link.is_symlink() and (target := link.readlink()).is_relative_to(self.directory):
+            return str('/' / target.relative_to(self.directory))
+        return ''
+
+    def mount_points(self) -> list[Path]:
+        """The places in the directory that lead to files of the machine or of other pods."""
+        targets = (f'{KUBELET}/pods', *(target for _, target, _ in self._furniture()['mounts']))
+        return [*map(self.outside, targets), *map(Path, OF_KERNEL)]
+
+    @contextlib.asynccontextmanager
+    async def open(self, path: str, missing: Missing = '') -> AsyncIterator[Opened]:
+        """Open a path of the node. missing: what to create if it does not exist. Raises OSError, ShimError."""
+        await self.prepare()
+        async with self._errand({'open': path, 'missing': missing}) as answer:
+            fd = os.open(f'/proc/{answer["pid"]}/fd/{answer["fd"]}', os.O_PATH | os.O_CLOEXEC)
+        try:
+            yield Opened(fd, answer['path'])
+        finally:
+            os.close(fd)
+
+    async def make_directory(self, path: str) -> None:
+        """Create a directory with its parents. Raises OSError, ShimError."""
+        async with self.open(path, 'directory'):
+            return
+
+    async def remove_directories(self, paths: Sequence[str]) -> None:
+        """Remove these directories in turn. Raises OSError if one is not empty or is still mounted, and ShimError."""
+        await self.prepare()
+        async with self._errand({'remove': paths}):
+            return
+
+    async def prepare(self) -> None:
+        """Find or make the namespace. Raises OSError, ShimError."""
+        async with self._furnishing:
+            if self._furnished:
+                return
+            self._env.disk.mkdir(self.directory, 0o755)
+            if self.namespace < 0:
+                self.namespace = self._kept_by_shims()
+            async with self._errand({'furniture': self._furniture()}) as answer:
+                namespace = os.open(f'/proc/{answer["pid"]}/ns/mnt', os.O_RDONLY | os.O_CLOEXEC)
+            self.close()
+            self.namespace, self._furnished = namespace, True
+            self.used.set()
+
+    def close(self) -> None:
+        """Let go of the namespace. It lasts while a pod uses it."""
+        if self.namespace >= 0:
+            os.close(self.namespace)
+        self.namespace, self._furnished = -1, False
+
+    @contextlib.asynccontextmanager
+    async def _errand(self, errand: dict[str, Any]) -> AsyncIterator[dict[str, Any]]:
+        try:
+            connection, answer = await self._ask({'root': str(self.directory), **errand}, self.namespace)
+        except ShimError as e:
+            raise ShimError(f"the node's root directory: {e}") from e
+        with contextlib.closing(connection):
+            if 'errno' in answer:
+                self._furnished &= answer['path'] is not None  # else the namespace could not be entered
+                raise OSError(answer['errno'], os.strerror(answer['errno']), answer['path'])
+            yield answer
+
+    def _kept_by_shims(self) -> int:
+        """The namespace of the pods that an earlier agent has started; -1 if none of them is left."""
+        for path in self._config.data_dir.glob(f'pods/*/{STATE_FILE}'):
+            with contextlib.suppress(OSError, ValueError):  # this shim has ended, or does not use the root
+                shim = latest(self._env.disk.read(path))
+                kept = f'/proc/{shim["pid"]}/fd/{NODE_ROOT_FD}'
+                if host.start_ticks(shim['pid']) == shim['start_ticks'] and os.readlink(kept).startswith('mnt:'):
+                    return os.open(kept, os.O_RDONLY | os.O_CLOEXEC)
+        return -1
+
+    def _furniture(self) -> dict[str, Any]:
+        name = self._config.name
+        shown = [path for pattern in READ_ONLY for path in glob.glob(pattern) if os.path.exists(path)]
+        mounts = [
+            *((path, path, False) for path in OF_KERNEL),
+            *((path, path, True) for path in shown),
+            (str(self._logs / 'pods'), '/var/log/pods', True),  # the agent and the shims follow its paths
+            (str(self._logs / 'containers'), '/var/log/containers', False),
+            *(tuple(mount) for mount in sorted(self._mounts, key=lambda mount: len(mount.node))),
+        ]
+        files = {
+            '/etc/machine-id': f'{self._machine_id}\n', '/etc/hostname': f'{name}\n',
+            '/etc/hosts': f'127.0.0.1\tlocalhost {name}\n', '/etc/passwd': 'root:x:0:0:root:/root:/bin/sh\n',
+            '/etc/group': 'root:x:0:\n',
+        }  # fmt: skip
+        return {'links': LINKS, 'directories': DIRECTORIES, 'files': files, 'mounts': mounts}

@@ -1,0 +1,114 @@
+"""The mount namespace in which a node's root directory has its mounts, and the errands that the agent has run in it.
+
+The root is a shared mount there. The shims of the pods that use it start from this namespace, so a mount below the
+root reaches all of them. No process owns the namespace: the agent and these shims each keep a descriptor of it, and the
+kernel ends it with the last one. The machine never sees its mounts.
+Source: the kernel's filesystems/sharedsubtree.rst, mount_namespaces(7).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+from knode.node.linux import host
+from knode.runtime.shim import kernel
+from knode.runtime.shim.contract import NODE_ROOT_FD
+from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_SHARED, MS_SLAVE
+from knode.runtime.shim.mounts import open_within
+
+
+def enter(namespace: int) -> None:
+    """Enter the namespace, and keep it where the next agent looks for it. Raises OSError."""
+    os.dup2(namespace, NODE_ROOT_FD, inheritable=False)
+    os.close(namespace)
+    kernel.join(NODE_ROOT_FD, kernel.CLONE_NEWNS)
+
+
+def run(errand: Mapping[str, Any], namespace: int) -> dict[str, Any]:
+    """Run one errand of `knode.runtime.node_root`. Only for a child that exits afterwards.
+
+    An OSError becomes the answer's `errno` and `path`.
+    """
+    try:
+        if 'furniture' in errand:
+            _furnish(errand['root'], errand['furniture'], namespace)
+            return {'pid': os.getpid()}
+        enter(namespace)
+        _confine(errand['root'])
+        if 'remove' in errand:
+            for path in errand['remove']:
+                with contextlib.suppress(FileNotFoundError):
+                    os.rmdir(os.path.realpath(path))
+            return {}
+        path = _make(errand['open'], errand['missing'])
+        return {'pid': os.getpid(), 'fd': open_within('/', path), 'path': path}
+    except OSError as e:
+        return {'errno': e.errno or errno.EIO, 'path': e.filename}
+
+
+def _confine(root: str) -> None:
+    sys.meta_path.clear()  # from here on an import would run what pods have written
+    os.chroot(root)
+    os.chdir('/')
+    os.umask(0o022)
+
+
+def _make(path: str, missing: str) -> str:
+    """Resolve a path, and create it as a `directory` or a `file` if it is missing and `missing` says so."""
+    path = os.path.realpath(path)  # it reads the links of /proc as text, so that they cannot lead out
+    if missing == 'directory' and not os.path.lexists(path):
+        os.makedirs(path, 0o755, exist_ok=True)
+    elif missing == 'file':
+        with contextlib.suppress(FileExistsError):
+            os.mknod(path, 0o644)
+    return path
+
+
+def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> None:
+    """Add what the root lacks. A new namespace is made if none is given, or if it belongs to another user namespace."""
+    new = not _entered(namespace)
+    if new:
+        kernel.unshare(kernel.CLONE_NEWNS)
+        kernel.mount('none', '/', flags=MS_REC | MS_SLAVE)
+    trees = [(kernel.copy_tree(source), target, read_only) for source, target, read_only in furniture['mounts']]
+    if new:
+        kernel.mount(root, root, flags=MS_BIND)
+    _confine(root)
+    for path, target in furniture['links'].items():
+        _make(os.path.dirname(path), 'directory')
+        if not os.path.lexists(path):
+            os.symlink(target, path)
+    if new:
+        kernel.mount('tmpfs', _make('/run', 'directory'), 'tmpfs', MS_NOSUID | MS_NODEV, 'mode=755')
+    for path in furniture['directories']:
+        _make(path, 'directory')
+    for path, text in furniture['files'].items():
+        if not os.path.lexists(path):
+            host.replace_file(os.path.realpath(path), text.encode(), sync=False)
+    os.chmod(_make('/tmp', 'directory'), 0o1777)  # noqa: S103, S108 — the node's own
+    for tree, target, read_only in trees:
+        _attach(tree, target, read_only=read_only)
+    kernel.mount('none', '/', flags=MS_REC | MS_SHARED)
+
+
+def _entered(namespace: int) -> bool:
+    if namespace >= 0:
+        with contextlib.suppress(PermissionError):
+            enter(namespace)
+            return True
+    return False
+
+
+def _attach(tree: int, target: str, *, read_only: bool) -> None:
+    source = os.fstat(tree)
+    _make(os.path.dirname(target), 'directory')
+    target = _make(target, 'directory' if stat.S_ISDIR(source.st_mode) else 'file')
+    if not os.path.samestat(source, os.stat(target)):
+        kernel.set_propagation(tree, MS_SLAVE)  # it may contain the root itself
+        kernel.attach_tree(kernel.restrict(tree, MS_RDONLY, recursive=True) if read_only else tree, target)
