@@ -31,7 +31,9 @@ SAMPLES_MAX = 5
 """The most pods that are explained out of many, one for each state."""
 _CREATE = {'configmaps': (CONFIGMAPS, 'configmap'), 'secrets': (SECRETS, 'secret generic')}
 _SETUP_FAILURES = frozenset({'FailedMount', 'FailedAttachVolume', 'FailedCreatePodSandBox'})
-_SURPRISES = frozenset({'ImageStandIn', 'SharedNetwork', 'SecurityNotEnforced', 'VolumesLost', 'FailedPreStopHook'})
+_SURPRISES = frozenset({
+    'ImageStandIn', 'SharedNetwork', 'SecurityNotEnforced', 'VolumesLost', 'FailedPreStopHook', 'UserNotSwitched',
+})  # fmt: skip
 """The reasons of warnings about a pod that runs, but not as its author expects."""
 _EVICTIONS = {
     'Evicted': ('by its node, for lack of a resource', 'Set requests and limits that cover what the pod uses.'),

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, cast
 
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time, parse_time
 from knode.pods.host import Host
 from knode.pods.messages import termination_message
-from knode.pods.model import View, containers_of
+from knode.pods.model import WHERE, Kind, View, containers_of
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
 from knode.pods.status import TERMINAL, Place, status
@@ -30,6 +30,8 @@ class Reporter:
         """Termination messages by container id."""
         self._backoffs: set[tuple[str, int]] = set()
         """Names and restart counts of containers whose back-off has been announced."""
+        self._switches: set[str] = set()
+        """Ids of the attempts whose failed switch of user has been announced."""
 
     def report(self, view: View, *, done: bool) -> None:
         """Compute the pod's status and report it. done: the pod had to end, and nothing of it runs any more."""
@@ -38,6 +40,7 @@ class Reporter:
             self._host.metrics.pod_runs(self._env.clock.monotonic() - self._seen_at)
             self._seen_at = None
         self._announce_backoff(now)
+        self._announce_switches(view)
         finished = done and not state.removed
         if now != state.reported or finished:
             freed = now['phase'] in TERMINAL and not state.ended
@@ -75,6 +78,17 @@ class Reporter:
             if r.finished_ns and r.id not in self._messages:
                 container = containers.get(r.name) or {}
                 self._messages[r.id] = termination_message(self._state.paths, container, r, len(containers))
+
+    def _announce_switches(self, view: View) -> None:
+        failed = {r.id: r for attempts in view.records.values() for r in attempts if r.facts.switch_error}
+        for r in (r for r in failed.values() if r.id not in self._switches):
+            text = (
+                f'{r.facts.switch_error}. This node has one user id for each container; with the package uidmap it '
+                'has a range (see `kctl cluster status`)'
+            )
+            where = WHERE[cast('Kind', r.facts.kind)]
+            self._host.emit(self._state.pod, 'Warning', 'UserNotSwitched', text, container=r.name, where=where)
+        self._switches = set(failed)
 
     def _announce_backoff(self, now: Mapping[str, Any]) -> None:
         meta = self._state.pod['metadata']

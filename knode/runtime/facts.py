@@ -50,6 +50,8 @@ class Facts:
     replaced: bool = False
     """Another attempt follows, whatever the restart policy says."""
     post_start_error: str = ''
+    switch_error: str = ''
+    """Why a process does not see the user that it has switched to, on a node with one user id."""
     reason: str = ''
     """Why the agent killed the container."""
 

@@ -67,6 +67,11 @@ class Pods(World):
     def sh(self, pod, text, *flags):
         return self.kubectl('exec', pod, *flags, '--', 'sh', '-c', text).strip()
 
+    def uid_of(self, pod, pid):
+        """The uid that a process sees for itself. With one id, its status shows that of the reader."""
+        column = f'cat /proc/{pid}/uid_map' if self.single_user else f'grep Uid /proc/{pid}/status | tr -d Uid:'
+        return int(self.sh(pod, column).split()[0])
+
     async def event(self, reason):
         """Wait for the first event with this reason, and return its message."""
         async with asyncio.timeout(WITHIN_S):

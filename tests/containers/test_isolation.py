@@ -212,9 +212,9 @@ async def test_an_entry_point_below_an_init_gets_the_user_that_it_switches_to(po
     await pods.create('p', 'sh', '-c', 'docker-entrypoint.sh redis-server; exit', image='redis')
     await pods.running('p')
     await says(pods, 'p', 'Ready to accept connections')
-    assert pods.sh('p', 'grep Uid /proc/$(pidof redis-server)/status').split()[1] == '999'
+    assert pods.uid_of('p', '$(pidof redis-server)') == 999
     if pods.single_user:
-        assert 'one user id' in await pods.event('SingleUser')
+        assert 'file permissions are not checked' in await pods.event('SingleUser')
 
 
 async def test_a_program_of_the_machine_with_another_user_may_enter_its_directory(pods):

@@ -139,7 +139,7 @@ async def test_a_database_keeps_its_data_in_a_volume_over_a_new_pod(pods, image,
         await pods.create('db', image=image, container=container, volumes=volumes, terminationGracePeriodSeconds=30)
         assert first(await pods.ready('db'))['restartCount'] == 0
         answer = pods.sh('db', patiently(command))
-        assert pods.sh('db', 'grep Uid /proc/1/status').split()[1] == '999'
+        assert (pods.uid_of('db', '1'), pods.sh('db', 'id -u')) == (999, '0')
         await pods.delete('db')
     assert answer == 'kept'
 

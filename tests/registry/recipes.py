@@ -200,7 +200,11 @@ exec "$@"
         _text('usr/local/bin/docker-entrypoint.sh', entry, 0o755),
     ]
     config = {'Entrypoint': ['docker-entrypoint.sh'], 'Cmd': ['mariadbd'], 'Env': [PATH]}
-    return [_base(), _program('/usr/sbin/mariadbd', '/usr/sbin/gosu', '/usr/share/mysql'), own], config
+    return [
+        _base(),
+        _program('/usr/sbin/mariadbd', '/usr/bin/mariadb', '/usr/sbin/gosu', '/usr/share/mysql'),
+        own,
+    ], config
 
 
 def wordpress() -> Recipe:

@@ -15,7 +15,7 @@ import sys
 import time
 from collections.abc import Iterable
 
-PR_SET_PDEATHSIG = 1
+PR_SET_PDEATHSIG, PR_SET_DUMPABLE, PR_SET_KEEPCAPS = 1, 4, 8
 PR_CAPBSET_READ, PR_CAPBSET_DROP = 23, 24
 PR_SET_CHILD_SUBREAPER = 36
 PR_SET_NO_NEW_PRIVS = 38
@@ -115,13 +115,13 @@ def prctl(option: int, value: int, answer: int = 0) -> bool:
     return bool(_prctl is not None and _prctl(option, value, 0, 0, 0) == answer)
 
 
-_CAPABILITIES = [n for n in range(64) if prctl(PR_CAPBSET_READ, n, 1) or prctl(PR_CAPBSET_READ, n, 0)]
+CAPABILITIES = [n for n in range(64) if prctl(PR_CAPBSET_READ, n, 1) or prctl(PR_CAPBSET_READ, n, 0)]
 """All capabilities that the kernel knows. A new user namespace also grants those that the agent lacks."""
 
 
 def bound_capabilities(kept: list[int]) -> None:
     """Drop every other capability from the bounding set: no later `exec` can bring it back."""
-    for number in _CAPABILITIES:
+    for number in CAPABILITIES:
         if number not in kept and not prctl(PR_CAPBSET_DROP, number):
             raise OSError(ctypes.get_errno(), f'capability {number} cannot be dropped')
 

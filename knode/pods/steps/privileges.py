@@ -13,8 +13,8 @@ from knode.runtime.driver import ContainerSpec, Root
 
 SINGLE_USER = Note(
     'SingleUser',
-    'This node has one user id for each container: chown and extra groups have no effect, and an entry point that '
-    'switches user is started again as that user. `kctl cluster status` shows how to get more ids',
+    'This node has one user id for each container: file permissions are not checked, and chown and extra groups have '
+    'no effect. `kctl cluster status` shows how to get more ids',
     'Normal',
 )
 ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no rights on the machine: this node agent is not root')

@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from knode.node.linux import host
 from knode.runtime.shim import identity, kernel, mounts, rootfs
 from knode.runtime.shim.client import RECEIVE_BYTES, receive, send
+from knode.runtime.shim.users import Users
 
 NOT_STARTED = 128
 """Exit code of a container whose process never came to be, as containerd reports it."""
@@ -43,11 +44,11 @@ class Started(NamedTuple):
     """The descriptor of seccomp notifications that `single_user.emulate` returned, or -1."""
 
 
-def spawn(spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool, beside: int = -1) -> Started:
+def spawn(spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, tty: bool, beside: int = -1) -> Started:
     """Start `spec` (a driver's ContainerSpec as JSON; only argv, env and cwd must be there).
 
     stdio:   three descriptors for the child; all its other descriptors are close-on-exec.
-    beside:  descriptor of a process whose mount and user namespace it joins; -1: it gets its own.
+    beside:  descriptor of a process whose mount namespace it joins; -1: it gets its own.
     Raises:  StartError with the text for people.
     """
     report, child_report = socket.socketpair()
@@ -56,7 +57,7 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool, beside: i
         try:
             pid = os.fork()
             if pid == 0:
-                _become(spec, stdio, report=child_report, parent=parent, tty=tty, beside=beside)
+                _become(spec, stdio, users, report=child_report, parent=parent, tty=tty, beside=beside)
         except OSError as e:
             raise StartError(f'unable to start container process: fork: {e.strerror}') from e
         finally:
@@ -71,13 +72,17 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool, beside: i
         os.waitpid(pid, 0)
         why = problem.decode(errors='replace') or 'container init was killed (memory limit too low?)'
         raise StartError(f'unable to start container process: {why}')
-    host_pid, resolved = json.loads(ready)
-    return Started(pid, host_pid, resolved, fds[0] if fds else -1)
+    host_pid, resolved, names = json.loads(ready)
+    descriptors = dict(zip(names, fds, strict=False))
+    if 'namespace' in descriptors:
+        users.keep(identity.key({**spec, **resolved}), descriptors.pop('namespace'))
+    return Started(pid, host_pid, resolved, descriptors.get('listener', -1))
 
 
 def _become(
-    spec: Mapping[str, Any], stdio: Sequence[int], *, report: socket.socket, parent: int, tty: bool, beside: int
-) -> None:
+    spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, report: socket.socket, parent: int, tty: bool,
+    beside: int,
+) -> None:  # fmt: skip
     """Set up the forked child and exec; never returns. It reports one line of JSON, then the reason of any failure."""
     try:
         host_pid = int(os.readlink('/proc/self'))
@@ -92,12 +97,12 @@ def _become(
         _limit(spec)
         _arrange_mounts(spec, beside, tty=tty)
         if spec.get('root'):  # /proc/self/fd must not lead out of the container
-            kernel.close_descriptors(but=(report.fileno(), beside))
+            kernel.close_descriptors(but=(report.fileno(), *users.namespaces.values()))
         _change_directory(str(spec['cwd']))  # as the agent's user: the pod's directory is closed to others
-        resolved, listener = _take_identity(spec, beside)
+        resolved, descriptors = _take_identity(spec, users, first=beside < 0)
         if parent != 1:
             _end_with(parent)
-        send(report, json.dumps([host_pid, resolved]).encode(), listener)
+        send(report, json.dumps([host_pid, resolved, [*descriptors]]).encode(), *descriptors.values())
         defaults = (resolved or spec).get('default_env', {}) | ({'TERM': 'xterm'} if tty else {})
         _exec(list(spec['argv']), defaults | spec['env'])
     except StartError as e:
@@ -176,11 +181,11 @@ def _arrange_mounts(spec: Mapping[str, Any], beside: int, *, tty: bool) -> None:
         raise StartError(f'error mounting volumes: {e.filename or ""}: {_text(e)}') from e
 
 
-def _take_identity(spec: Mapping[str, Any], beside: int) -> tuple[dict[str, Any], int]:
-    """Switch to the container's user, and return the last two fields of `Started`."""
+def _take_identity(spec: Mapping[str, Any], users: Users, *, first: bool) -> tuple[dict[str, Any], dict[str, int]]:
+    """Switch to the container's user, and return the results of `identity.of_image` and `identity.take`."""
     try:
-        resolved = identity.of_image(spec) if spec.get('root') and beside < 0 else {}
-        return resolved, identity.take({**spec, **resolved}, beside)
+        resolved = identity.of_image(spec) if spec.get('root') and first else {}
+        return resolved, identity.take({**spec, **resolved}, users)
     except LookupError as e:
         raise StartError(str(e)) from e
     except OSError as e:

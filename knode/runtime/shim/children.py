@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
 from knode.runtime.shim.child import Started, StartError, spawn
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container
+from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.pids import EVERYBODY, KILL, Pids, keep_namespace, kill, kill_group
-from knode.runtime.shim.single_user import UserSwitch
+from knode.runtime.shim.switches import Switches
+from knode.runtime.shim.users import Users
+
+UNSEEN = "A process that switches user will keep seeing root: the agent's own sandbox has taken seccomp notifications"
 
 
 class Session(NamedTuple):
@@ -25,11 +29,14 @@ class Session(NamedTuple):
 
 
 class Children:
-    def __init__(self, containers: Mapping[str, Container]) -> None:
+    def __init__(self, containers: Mapping[str, Container], loop: Loop, changed: Callable[[Container], None]) -> None:
+        """changed: called when a running container's record has changed."""
         self.pids = Pids()
         self.sessions: dict[int, Session] = {}
         """The running exec sessions, by pid."""
-        self._containers = containers
+        self._containers, self._changed = containers, changed
+        self._users = Users()
+        self._switches = Switches(loop, self._users)
 
     def start(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> None:
         """Start a container's process. Raises StartError."""
@@ -47,22 +54,32 @@ class Children:
         if user := started.resolved:
             groups = [user['gid']] if spec.get('one_id') else user['groups']
             c.record['meta']['user'] = {'uid': user['uid'], 'gid': user['gid'], 'supplementalGroups': groups}
-        if started.listener >= 0:
-            c.switch = UserSwitch(started.listener, spec, stdio)
+            if spec.get('one_id') and started.listener < 0 and not user['uid']:
+                c.record['meta']['switch_error'] = UNSEEN
+        self._serve_switches(c, started.listener)
+
+    def _serve_switches(self, c: Container, listener: int) -> None:
+        def complain(why: str) -> None:
+            if 'switch_error' not in c.record['meta']:
+                c.record['meta']['switch_error'] = why
+                self._changed(c)
+
+        if listener >= 0:
+            self._switches.serve(listener, complain)
 
     def _spawn(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> Started:
         """Start the container in the PID namespace that its spec asks for."""
         if (target := self._containers.get(spec['pids_of'])) and target.running:
             with self.pids.beside(target.pid):
-                return spawn(spec, stdio, tty=tty)
+                return spawn(spec, stdio, self._users, tty=tty)
         if not self.pids.own or spec['share_pids']:
-            return spawn(spec, stdio, tty=tty)
+            return spawn(spec, stdio, self._users, tty=tty)
         with self.pids.new():
             if spec['root']:
-                return spawn(spec, stdio, tty=tty)
+                return spawn(spec, stdio, self._users, tty=tty)
             c.keeper = keep_namespace()
             try:
-                return spawn(spec, stdio, tty=tty)
+                return spawn(spec, stdio, self._users, tty=tty)
             except StartError:
                 kill(c.keeper, KILL)
                 raise
@@ -72,10 +89,11 @@ class Children:
         c = session.container
         try:
             with self.pids.beside(c.pid) as process:
-                started = spawn({**c.surroundings, **spec}, stdio, tty=tty, beside=process)
+                started = spawn({**c.surroundings, **spec}, stdio, self._users, tty=tty, beside=process)
         except OSError as e:
             raise StartError(f'unable to start container process: {e.strerror}') from e
         self.sessions[started.pid] = session._replace(host_pid=started.host_pid)
+        self._serve_switches(c, started.listener)
         return started.pid
 
     def ended(self) -> Iterator[tuple[int, int]]:
@@ -87,6 +105,10 @@ class Children:
                 return
             if pid == 0:
                 return
+            if os.WIFSTOPPED(status):  # only traced threads report that
+                self._switches.stopped(pid, status)
+                continue
+            self._switches.ended(pid)
             yield pid, os.waitstatus_to_exitcode(status)
 
     @property

@@ -29,10 +29,10 @@ def receive(sock: socket.socket, most_bytes: int) -> tuple[bytes, list[int]]:
     return data, [fd for _, _, fds in beside for fd in memoryview(fds).cast('i')]
 
 
-def send(sock: socket.socket, data: bytes, fd: int) -> int:
-    """Send data, with `fd` unless it is -1. `socket.send_fds` imports a module, which fails inside an image."""
-    rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, fd.to_bytes(4, sys.byteorder))] if fd >= 0 else []
-    return sock.sendmsg([data], rights)
+def send(sock: socket.socket, data: bytes, *fds: int) -> int:
+    """Send data with those `fds` that are not -1. `socket.send_fds` imports a module, which fails inside an image."""
+    packed = b''.join(fd.to_bytes(4, sys.byteorder) for fd in fds if fd >= 0)
+    return sock.sendmsg([data], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, packed)] if packed else [])
 
 
 class Client:

@@ -11,7 +11,6 @@ from typing import Any
 
 from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.logs import LineSplitter, LogFile
-from knode.runtime.shim.single_user import UserSwitch
 
 SURROUNDINGS = (
     'env', 'cwd', 'uid', 'gid', 'groups', 'one_id', 'no_new_privs', 'capabilities', 'cgroups', 'own_mounts', 'root',
@@ -37,7 +36,6 @@ class Container:
         """Like `pid`, for a helper that leads the container's PID namespace in place of its first process."""
         self.surroundings: dict[str, Any] = {}
         """What exec commands inherit. It is never written to disk, because an environment may hold Secrets."""
-        self.switch: UserSwitch | None = None
         self.deadline: float | None = None
         """Monotonic time of the SIGKILL."""
         self.swept = bool(record['finished_ns'])

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import select
 import signal
 import socket
 from typing import Any
@@ -47,7 +46,7 @@ class Shim:
         self._server = Server(self._loop, listener, self, self._end_sessions)
         self._outputs = Outputs(self._loop, self._server.publish)
         self._containers: dict[str, Container] = {}
-        self._children = Children(self._containers)
+        self._children = Children(self._containers, self._loop, self._changed)
         self._ticks = host.start_ticks(self._children.pids.shim)
         self._closing = self._unsaved = self._homeless = False
         self._adopt_state()
@@ -120,9 +119,12 @@ class Shim:
         if signal.SIGIO in numbers:
             self._end_without_directory()
         if signal.SIGCHLD in numbers:
+            reaped = False
             for pid, code in self._children.ended():
                 self._reaped(pid, code)
-            self._children.sweep(closing=self._closing)
+                reaped = True
+            if reaped:
+                self._children.sweep(closing=self._closing)
 
     def _reaped(self, pid: int, code: int) -> None:
         session = self._children.sessions.pop(pid, None)
@@ -131,38 +133,12 @@ class Shim:
             session.client.send(news)
         for c in self._containers.values():
             if c.running and c.pid == pid:
-                if not self._restarted_as_user(c):
-                    self._finish(c, code)
+                self._finish(c, code)
                 return
 
-    def _on_setuid(self, c: Container, events: int) -> None:
-        assert c.switch is not None
-        if events & select.POLLIN:
-            c.switch.answer(c.pid)
-        else:  # its last process has ended
-            self._loop.unwatch(c.switch.listener)
-        if c.switch.uid:
-            kill_group(c.pid, KILL)
-            kill(c.pid, KILL)
-
-    def _restarted_as_user(self, c: Container) -> bool:
-        """Start a container again that was killed because it asked for another user. It stays the same attempt."""
-        switch, c.switch = c.switch, None
-        if switch is None:
-            return False
-        self._loop.unwatch(switch.listener)
-        with contextlib.closing(switch):
-            if not switch.uid or c.record['stopping']:
-                return False
-            switch.spec['root']['user'] = str(switch.uid)
-            try:
-                self._children.start(c, switch.spec, switch.stdio, tty=c.tty)
-            except StartError as e:
-                c.record['message'] = str(e)
-                return False
+    def _changed(self, c: Container) -> None:
         self._save(sync=False)
         self._server.publish(c.record)
-        return True
 
     def _finish(self, c: Container, code: int) -> None:
         c.make_room()
@@ -204,8 +180,7 @@ class Shim:
             return
         if not c.record['stopping']:
             c.record['stopping'] = True
-            self._save(sync=False)
-            self._server.publish(c.record)
+            self._changed(c)
             send = kill if c.surroundings.get('root') else kill_group  # an image's first process passes signals on
             send(c.pid, int(c.record['meta'].get('stop_signal') or signal.SIGTERM))
         deadline = host.monotonic() + grace_s
@@ -254,8 +229,6 @@ class Shim:
         for fd in c.output_fds():
             os.set_blocking(fd, False)
             self._outputs.watch(c, fd)
-        if c.switch is not None:
-            self._loop.watch(c.switch.listener, lambda events: self._on_setuid(c, events))
         self._save(sync=False)
         self._server.publish(c.record, but=client)  # it gets the record as the answer
         return c.record
@@ -281,8 +254,7 @@ class Shim:
         """Merge the agent's facts, such as probe and hook results, into a record, so that they outlive the agent."""
         c = self._container(request)
         c.record['meta'].update(request['meta'])
-        self._save(sync=False)
-        self._server.publish(c.record)
+        self._changed(c)
         return c.record
 
     def op_exec(self, client: Client, request: dict[str, Any], fds: list[int]) -> dict[str, int]:

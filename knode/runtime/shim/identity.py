@@ -1,12 +1,11 @@
 """The identity of a container's process: user, groups, capabilities.
 
-An unprivileged node may have only one user id. A nested user namespace can map that id to any number, and the id's
-files then appear under that number too.
-Source: user_namespaces(7), capabilities(7).
+Source: user_namespaces(7), capabilities(7), finalizeNamespace in runc's libcontainer/init_linux.go.
 """
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 from collections.abc import Mapping
@@ -14,6 +13,7 @@ from typing import Any
 
 from knode.node.linux import host
 from knode.runtime.shim import accounts, kernel, seccomp, single_user
+from knode.runtime.shim.users import Key, Users, enter_new
 
 
 def of_image(spec: Mapping[str, Any]) -> dict[str, Any]:
@@ -25,23 +25,41 @@ def of_image(spec: Mapping[str, Any]) -> dict[str, Any]:
     return {'uid': account.uid, 'gid': account.gid, 'groups': list(dict.fromkeys(groups)), 'default_env': env}
 
 
-def take(spec: Mapping[str, Any], beside: int) -> int:
-    """Become the user that `spec` names. Returns what `single_user.emulate` does, or -1. Raises OSError.
+def key(spec: Mapping[str, Any]) -> Key:
+    return Key(spec.get('uid') or 0, spec.get('gid') or 0, image=bool(spec.get('root')))
 
-    beside:  descriptor of the container's process that the caller joins; -1: the caller is the first.
+
+def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
+    """Become the user that `spec` names. Raises OSError, and LookupError for an id that the node does not have.
+
+    Returns descriptors for the shim: `namespace`, a user namespace that it has made, and `listener` of `single_user`.
     """
-    uid, gid = spec.get('uid'), spec.get('gid')
+    uid, gid, made = spec.get('uid'), spec.get('gid'), {}
     if spec.get('one_id') and (uid or gid):
-        _rename(uid or 0, gid or 0, beside)
+        if (known := users.namespaces.get(key(spec))) is None:
+            made['namespace'] = enter_new(key(spec))
+        else:
+            host.prctl(host.PR_SET_DUMPABLE, 0)  # until the exec, no process of that namespace may trace this one
+            kernel.join(known, kernel.CLONE_NEWUSER)
     if spec.get('capabilities') is not None:
         host.bound_capabilities(spec['capabilities'])
+    emulated = bool(spec.get('one_id') and spec.get('root'))
     if spec.get('seccomp'):  # before the change of user: it takes CAP_SYS_ADMIN
-        kernel.filter_calls(seccomp.default_profile(spec['capabilities']))
-    if spec.get('one_id'):
-        return single_user.emulate(uid or 0, first=beside < 0) if spec.get('root') else -1
-    if uid is not None or gid is not None:
-        _switch(uid, gid, spec.get('groups') or [])
-    return -1
+        kernel.filter_calls(seccomp.default_profile(spec['capabilities'], but=['setns'] if emulated else ()))
+    if emulated:
+        deny_setns = bool(spec.get('seccomp')) and seccomp.SYS_ADMIN not in spec['capabilities']
+        if (listener := single_user.emulate(deny_setns=deny_setns)) >= 0:
+            made['listener'] = listener
+    elif not spec.get('one_id') and (uid is not None or gid is not None):
+        groups = spec.get('groups') or []
+        try:
+            _switch(uid, gid, groups)
+        except OSError as e:
+            if e.errno == errno.EINVAL:
+                _check_range('user', 'uid', [uid or 0])
+                _check_range('group', 'gid', [gid or 0, *groups])
+            raise
+    return made
 
 
 def _switch(uid: int | None, gid: int | None, groups: list[int]) -> None:
@@ -53,14 +71,16 @@ def _switch(uid: int | None, gid: int | None, groups: list[int]) -> None:
     if gid is not None:
         os.setresgid(gid, gid, gid)
     if uid is not None:
+        # With no_new_privs, a file gives only capabilities that were permitted before the exec. That clears the rest.
+        host.prctl(host.PR_SET_KEEPCAPS, 1)
         os.setresuid(uid, uid, uid)
 
 
-def _rename(uid: int, gid: int, beside: int) -> None:
-    if beside >= 0:
-        kernel.join(beside, kernel.CLONE_NEWUSER)
-        return
-    own, group = os.geteuid(), os.getegid()
-    kernel.unshare(kernel.CLONE_NEWUSER)
-    for name, text in (('setgroups', 'deny'), ('uid_map', f'{uid} {own} 1'), ('gid_map', f'{gid} {group} 1')):
-        host.write_file(f'/proc/self/{name}', text)
+def _check_range(what: str, kind: str, wanted: list[int]) -> None:
+    """Raise LookupError for an id past those of the caller's user namespace, which begin at 0 and have no gap."""
+    count = sum(map(int, host.read_file(f'/proc/self/{kind}_map').split()[2::3]))
+    if beyond := [number for number in wanted if number >= count]:
+        raise LookupError(
+            f'{what} {beyond[0]} is outside the range of ids that this node has, 0 to {count - 1}; '
+            f"use a lower id, or have the range of the agent's user in /etc/sub{kind} widened"
+        )

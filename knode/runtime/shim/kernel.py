@@ -10,6 +10,7 @@ import ctypes
 import errno
 import os
 import signal
+import struct
 from collections.abc import Iterable
 from typing import Any
 
@@ -24,6 +25,7 @@ RESOLVE_BENEATH, RESOLVE_IN_ROOT = 8, 16
 AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 _MNT_DETACH = 2
+_SOL_SOCKET = 1
 _FS_CLOEXEC, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 1, 6
 _SECCOMP_SET_MODE_FILTER, _SECCOMP_SPEC_ALLOW, _SECCOMP_NEW_LISTENER = 1, 4, 8
 _SIGCHLD = int(signal.SIGCHLD)
@@ -169,6 +171,55 @@ def filter_calls(program: bytes, *, listen: bool = False) -> int:
     described = ctypes.byref(_Filter(len(program) // 8, program))
     listener = _done(_syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags, described), 'seccomp')
     return listener if listen else -1
+
+
+def trace(request: int, tid: int, address: int = 0, data: int | bytearray = 0) -> None:
+    """Call ptrace(2). Raises OSError."""
+    argument = ctypes.c_long(data) if isinstance(data, int) else _buffer(data)
+    _done(_syscall(NUMBERS['ptrace'], ctypes.c_long(request), ctypes.c_long(tid), ctypes.c_long(address), argument))
+
+
+def trace_set(request: int, tid: int, which: int, registers: bytearray) -> None:
+    """Call ptrace(2) for a set of registers. Raises OSError."""
+    trace(request, tid, which, _vector(ctypes.addressof(_buffer(registers)), len(registers)))
+
+
+def read_memory(tid: int, address: int, size: int) -> bytes:
+    """Raises OSError."""
+    _transfer('process_vm_readv', tid, address, found := bytearray(size))
+    return bytes(found)
+
+
+def write_memory(tid: int, address: int, data: bytes) -> None:
+    """Raises OSError."""
+    _transfer('process_vm_writev', tid, address, bytearray(data))
+
+
+def _transfer(call: str, tid: int, address: int, data: bytearray) -> None:
+    ours, theirs = (_buffer(_vector(at, len(data))) for at in (ctypes.addressof(_buffer(data)), address))
+    _done(_syscall(NUMBERS[call], tid, ours, ctypes.c_long(1), theirs, ctypes.c_long(1), ctypes.c_long(0)))
+
+
+def _buffer(data: bytearray) -> ctypes.Array[ctypes.c_char]:
+    return (ctypes.c_char * len(data)).from_buffer(data)
+
+
+def _vector(address: int, size: int) -> bytearray:
+    """A struct iovec."""
+    return bytearray(struct.pack('QQ', address, size))
+
+
+def socket_option(pid: int, fd: int, option: int, size: int) -> bytes:
+    """An option of the level SOL_SOCKET, of a socket of another process. Raises OSError."""
+    process, copy = open_process(pid), -1
+    try:
+        copy = _done(_syscall(NUMBERS['pidfd_getfd'], process, fd, 0))
+        value, length = bytearray(size), ctypes.byref(ctypes.c_int(size))
+        _done(_syscall(NUMBERS['getsockopt'], copy, _SOL_SOCKET, option, _buffer(value), length))
+        return bytes(value)
+    finally:
+        for opened in {process, copy} - {-1}:
+            os.close(opened)
 
 
 def close_descriptors(*, but: Iterable[int]) -> None:

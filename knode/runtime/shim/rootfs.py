@@ -120,7 +120,7 @@ def _mount_overlay(root: Mapping[str, Any], flags: int) -> None:
     os.chdir(store)
     directories = f'lowerdir={lower},upperdir=/proc/self/fd/{upper},workdir=/proc/self/fd/{work}'
     kernel.mount('overlay', root['upper'], 'overlay', flags, f'userxattr,volatile,index=off,{directories}')
-    # The kernel's marker would refuse a second mount (`single_user`), and its mode the removal by the agent.
+    # The kernel's marker would refuse the next attempt's mount, and its mode the removal by the agent.
     os.chmod('work', 0o700, dir_fd=work)
     os.unlink('work/incompat/volatile/dirty', dir_fd=work)
     os.rmdir('work/incompat/volatile', dir_fd=work)

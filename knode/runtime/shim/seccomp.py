@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import errno
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from knode.runtime.shim.syscalls import AUDIT_ARCH, NUMBERS
 
@@ -48,18 +48,27 @@ def answer(calls: Iterable[str], action: int) -> bytes:
     return b''.join(_op(_EQUAL, 0, 1, NUMBERS[c]) + _op(_RETURN, 0, 0, action) for c in calls if c in NUMBERS)
 
 
+def answer_if(call: str, arguments: Mapping[int, int], action: int) -> bytes:
+    """Like `answer`, if the arguments at these places have these values of 32 bits. It must be the last rule."""
+    rule = _op(_RETURN, 0, 0, action)
+    for place, value in arguments.items():
+        rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_EQUAL, 0, len(rule) // 8, value) + rule
+    return _op(_EQUAL, 0, len(rule) // 8, NUMBERS[call]) + rule
+
+
 def program(*rules: bytes, foreign: int) -> bytes:
     """Build a filter that allows every call without a rule. foreign: the action for calls of a 32-bit ABI."""
     native = _op(_LOAD, 0, 0, _ARCH) + _op(_EQUAL, 1, 0, AUDIT_ARCH) + _op(_RETURN, 0, 0, foreign)
     return b''.join((native, _op(_LOAD, 0, 0, _NUMBER), *rules, _op(_RETURN, 0, 0, ALLOW)))
 
 
-def default_profile(capabilities: Sequence[int]) -> bytes:
+def default_profile(capabilities: Sequence[int], *, but: Iterable[str] = ()) -> bytes:
+    """but: calls that another filter decides."""
     denied, missing = ERRNO | errno.EPERM, ERRNO | errno.ENOSYS
     admitted = {call for capability in capabilities for call in NEEDS.get(capability, '').split()}
     rules = [
         _op(_GREATER, 0, 1, NEWEST) + _op(_RETURN, 0, 0, missing),
-        answer(set(' '.join(NEEDS.values()).split()) - admitted, denied),
+        answer(set(' '.join(NEEDS.values()).split()) - admitted - set(but), denied),
     ]
     if SYS_ADMIN not in capabilities:
         rules += [

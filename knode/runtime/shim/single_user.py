@@ -1,87 +1,73 @@
-"""Runs images that expect several users on a node that has one user id to give.
+"""The seccomp filter of a container on a node that has one user id, and the notifications that it sends to the shim.
 
-A seccomp filter reports success for changes of owner, group and user, and changes nothing. That satisfies a server
-that forks workers (nginx). It does not satisfy an entry point that switches user and then checks (gosu in redis and
-postgres). So the shim sees each `setuid`, and starts such a container again with the one id under the requested number.
+Changes of owner and of supplementary groups report success and do nothing. The calls that change a thread's ids, and
+the question for a socket's peer, go to `switches`. No other call is slowed down.
 Source: seccomp_unotify(2); the filter follows the idea of Charliecloud's root emulation (arXiv 2405.06085).
 """
 
 from __future__ import annotations
 
-import contextlib
+import errno
 import fcntl
 import os
+import socket
 import struct
-from collections.abc import Sequence
-from typing import Any
 
 from knode.node.linux import host
-from knode.runtime.shim import kernel, seccomp
+from knode.runtime.shim import credentials, kernel, seccomp
+from knode.runtime.shim.syscalls import NAMES
 
-_DONE = seccomp.ERRNO | 0
-_OWNERS = seccomp.answer(
-    ('chown', 'fchown', 'lchown', 'fchownat', 'setgroups', 'setgid', 'setregid', 'setresgid', 'setfsgid', 'setfsuid'),
-    _DONE,
-)
-_FILTERS = {
-    action: seccomp.program(_OWNERS, seccomp.answer(('setuid', 'setreuid', 'setresuid'), action), foreign=seccomp.ALLOW)
-    for action in (seccomp.ALLOW, seccomp.NOTIFY, _DONE)
-}
-_RECEIVE, _SEND = 0xC0502100, 0xC0182101
-_NOTIFICATION, _RESPONSE = struct.Struct('=QI20xI44x'), struct.Struct('=Q16x')
-"""The layouts of struct seccomp_notif (id, thread, and first argument: the real uid) and seccomp_notif_resp."""
-_UNCHANGED = 0xFFFFFFFF
-REPEATS = 5
-"""A process that asks this often is an entry point in a loop, below an init such as tini."""
-THREADS_MAX = 1024
-"""Most threads whose `setuid` calls are counted at once."""
 APT_CONFIG = '/dev/.apt.conf'
+SO_PEERCRED = 17
+_DONE, _DENIED = seccomp.ERRNO | 0, seccomp.ERRNO | errno.EPERM
+_OWNERS = seccomp.answer(('chown', 'fchown', 'lchown', 'fchownat', 'setgroups', 'setfsgid', 'setfsuid'), _DONE)
+_SWITCHES = seccomp.answer(credentials.CALLS, seccomp.NOTIFY)
+_PEERS = seccomp.answer_if('getsockopt', {1: socket.SOL_SOCKET, 2: SO_PEERCRED}, seccomp.NOTIFY)
+_SETNS = seccomp.answer(['setns'], seccomp.NOTIFY)
+_RECEIVE, _SEND, _ADD_DESCRIPTOR, _CONTINUE = 0xC0502100, 0xC0182101, 0x40182103, 1
+_NOTIFICATION, _RESPONSE, _DESCRIPTOR = map(struct.Struct, ('=QI4xi12x6Q', '=QqiI', '=Q4xI4xI'))
 
 
-def emulate(uid: int, *, first: bool) -> int:
-    """Install the filter. Returns a descriptor for `UserSwitch`, or -1 where none is needed. Raises OSError.
+def emulate(*, deny_setns: bool) -> int:
+    """Install the filter, and return the descriptor of its notifications. Raises OSError.
 
-    first:  the caller becomes the container's first process.
+    The kernel allows a process one such descriptor. If the agent's own sandbox has it, the result is -1, and changes of
+    ids report success and do nothing.
+    deny_setns:  only the calls of setns that the shim itself causes are allowed.
     """
-    action = seccomp.ALLOW if uid else seccomp.NOTIFY if first else _DONE
-    return kernel.filter_calls(_FILTERS[action], listen=action == seccomp.NOTIFY)
+    try:
+        rules = _OWNERS, _SWITCHES, _SETNS if deny_setns else b'', _PEERS
+        return kernel.filter_calls(seccomp.program(*rules, foreign=seccomp.ALLOW), listen=True)
+    except OSError as e:
+        if e.errno != errno.EBUSY:
+            raise
+    rest = seccomp.answer(credentials.CALLS, _DONE), seccomp.answer(['setns'] if deny_setns else [], _DENIED)
+    return kernel.filter_calls(seccomp.program(_OWNERS, *rest, foreign=seccomp.ALLOW))
 
 
 def environment() -> dict[str, str]:
-    """Variables for an image with apt, which verifies its switch to the user `_apt`. Source: apt.conf(5)."""
+    """Variables for an image with apt, which verifies the groups of its user `_apt`. Source: apt.conf(5)."""
     if not os.access('/etc/apt', os.F_OK) or not os.access('/dev', os.W_OK):
         return {}
     host.replace_file(APT_CONFIG, b'APT::Sandbox::User "root";\n', mode=0o644, sync=False)
     return {'APT_CONFIG': APT_CONFIG}
 
 
-class UserSwitch:
-    """Answers the `setuid` calls of one container, and keeps what its second start needs."""
+class Notification:
+    """A call that waits for the shim. Everything here raises FileNotFoundError if a signal has interrupted it."""
 
-    def __init__(self, listener: int, spec: dict[str, Any], stdio: Sequence[int]) -> None:
-        self.listener, self.spec = listener, spec
-        self.stdio = [os.dup(fd) for fd in stdio]
-        self.uid = 0
-        """The uid with which the container has to be restarted; 0 if it needs no restart."""
-        self._requests: dict[int, int] = {}
+    def __init__(self, listener: int) -> None:
+        self._listener = listener
+        fcntl.ioctl(listener, _RECEIVE, received := bytearray(_NOTIFICATION.size))
+        self._id, self.tid, number, *self.arguments = _NOTIFICATION.unpack(received)
+        self.call = NAMES[number]
 
-    def answer(self, first: int) -> None:
-        """Answer one call, or set `uid` and leave the caller blocked. first: pid of the container's first process."""
-        notification = bytearray(_NOTIFICATION.size)
-        with contextlib.suppress(FileNotFoundError):  # a signal has interrupted the call
-            fcntl.ioctl(self.listener, _RECEIVE, notification)
-            call, thread, uid = _NOTIFICATION.unpack(notification)
-            if uid not in {0, _UNCHANGED} and (thread == first or self._loops(thread)):
-                self.uid = uid
-            else:
-                fcntl.ioctl(self.listener, _SEND, _RESPONSE.pack(call))
+    def answer(self, value: int = 0, *, error: int = 0) -> None:
+        fcntl.ioctl(self._listener, _SEND, _RESPONSE.pack(self._id, value, -error, 0))
 
-    def _loops(self, thread: int) -> bool:
-        if len(self._requests) >= THREADS_MAX:
-            self._requests.clear()
-        self._requests[thread] = self._requests.get(thread, 0) + 1
-        return self._requests[thread] >= REPEATS
+    def leave_to_kernel(self) -> None:
+        fcntl.ioctl(self._listener, _SEND, _RESPONSE.pack(self._id, 0, 0, _CONTINUE))
 
-    def close(self) -> None:
-        for fd in (self.listener, *self.stdio):
-            os.close(fd)
+    def give(self, fd: int) -> int:
+        """Give the caller a copy of a descriptor, and return its number there."""
+        return fcntl.ioctl(self._listener, _ADD_DESCRIPTOR, bytearray(_DESCRIPTOR.pack(self._id, fd, os.O_CLOEXEC)))

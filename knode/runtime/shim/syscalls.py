@@ -1,4 +1,4 @@
-"""Numbers of the system calls that the shim makes or filters.
+"""Numbers of the system calls that the shim makes, filters or traces.
 
 Source: the kernel's asm/unistd_64.h (x86-64), asm-generic/unistd.h (aarch64) and linux/audit.h; a test compares them.
 """
@@ -27,11 +27,17 @@ TABLE: dict[str, tuple[int, int | None]] = {
     'umount2': (166, 39), 'unshare': (272, 97), 'uselib': (134, None), 'userfaultfd': (323, 282), 'ustat': (136, None),
     'vhangup': (153, 58),
     'close_range': (436, 436),
+    'capget': (125, 90), 'capset': (126, 91), 'close': (3, 57), 'fstat': (5, 80), 'getegid': (108, 177),
+    'geteuid': (107, 175), 'getgid': (104, 176), 'getpid': (39, 172), 'getresgid': (120, 150), 'getresuid': (118, 148),
+    'getsockopt': (55, 209), 'gettid': (186, 178), 'getuid': (102, 174), 'lstat': (6, None), 'newfstatat': (262, 79),
+    'prctl': (157, 167), 'process_vm_readv': (310, 270), 'process_vm_writev': (311, 271), 'ptrace': (101, 117),
+    'stat': (4, None), 'statx': (332, 291),
 }  # fmt: skip
 """Name → (x86-64, aarch64); None: that architecture has no such call."""
 AUDIT_ARCHES = (0xC000003E, 0xC00000B7)
 
-_COLUMN = int(os.uname().machine == 'aarch64')
-AUDIT_ARCH = AUDIT_ARCHES[_COLUMN]
-NUMBERS = {name: number for name, row in TABLE.items() if (number := row[_COLUMN]) is not None}
+AARCH64 = os.uname().machine == 'aarch64'
+AUDIT_ARCH = AUDIT_ARCHES[AARCH64]
+NUMBERS = {name: number for name, row in TABLE.items() if (number := row[AARCH64]) is not None}
 """The system call numbers of this machine's architecture, by name."""
+NAMES = {number: name for name, number in NUMBERS.items()}

@@ -1,0 +1,124 @@
+"""ptrace for the shim: stops a thread at its system calls, changes their results, and has it make other calls.
+
+Nothing here waits. Work that spans several stops is a generator, which is sent each `Stop` of its thread.
+Source: ptrace(2); syscall(2) for the registers of each architecture.
+"""
+
+from __future__ import annotations
+
+import signal
+import struct
+from collections.abc import Generator, Sequence
+from typing import NamedTuple
+
+from knode.runtime.shim import kernel
+from knode.runtime.shim.syscalls import AARCH64, AUDIT_ARCH, NUMBERS
+
+ALL_CHILDREN = 0x40000000
+"""The option of waitpid(2) that includes threads."""
+AT_CALL = signal.SIGTRAP | 0x80
+"""The signal number of a stop at a system call."""
+BIRTHS, EXEC, PAUSE = (1, 2, 3), 4, 128
+"""The events of other stops: fork, vfork and clone; exec; an interruption or a stop by job control."""
+_DETACH, _SYSCALL, _GET_MESSAGE, _GET_REGISTERS, _SET_REGISTERS = 17, 24, 0x4201, 0x4204, 0x4205
+_SEIZE, _INTERRUPT, _LISTEN, _GET_MASK, _SET_MASK, _GET_CALL = 0x4206, 0x4207, 0x4208, 0x420A, 0x420B, 0x420E
+_OPTIONS = 0x1F  # marked stops at calls, and the events above
+_GENERAL, _ARM_CALL, _X86_CALL = 1, 0x404, 15
+_STOP = struct.Struct('=B3xI8xQq6Q')
+_RESTARTS = range(-516, -511)
+"""The kernel's results for a call that has to be made again."""
+
+if AARCH64:
+    _REGISTERS, _NUMBER, _RESULT, _ARGUMENTS, _COUNTER, _CALL_BYTES = struct.Struct('34q'), 8, 0, (0, 1, 2, 3, 4), 32, 4
+else:
+    _REGISTERS, _NUMBER, _RESULT, _ARGUMENTS, _COUNTER, _CALL_BYTES = (
+        struct.Struct('27q'), 10, 10, (14, 13, 12, 7, 9), 16, 2,
+    )  # fmt: skip
+
+
+class Stop(NamedTuple):
+    entering: bool
+    native: bool
+    """False for the calls of a 32-bit program."""
+    stack: int
+    value: int
+    """The call's number at its entry, and its result at its exit."""
+    arguments: Sequence[int]
+
+
+class Tracee:
+    """A thread that the shim traces. All methods raise ProcessLookupError once it has been killed."""
+
+    def __init__(self, tid: int) -> None:
+        self.tid = tid
+        self._again: list[int] = []
+        self._mask = bytearray(8)
+
+    def seize(self) -> None:
+        """Begin to trace. A call in which the thread waits is interrupted and made again. Raises PermissionError."""
+        kernel.trace(_SEIZE, self.tid, 0, _OPTIONS)
+        kernel.trace(_INTERRUPT, self.tid)
+
+    def resume(self, number: int = 0) -> None:
+        """Let it run to its next stop, and deliver the signal `number` if that is not 0."""
+        kernel.trace(_SYSCALL, self.tid, 0, number)
+
+    def stay_stopped(self) -> None:
+        kernel.trace(_LISTEN, self.tid)
+
+    def release(self) -> None:
+        kernel.trace(_DETACH, self.tid)
+
+    def other_thread(self) -> int:
+        """The id of the new thread at a birth, and the thread's former id at an exec."""
+        kernel.trace(_GET_MESSAGE, self.tid, 0, message := bytearray(8))
+        return int.from_bytes(message, 'little')
+
+    def stop(self) -> Stop:
+        kernel.trace(_GET_CALL, self.tid, _STOP.size, found := bytearray(_STOP.size))
+        kind, architecture, stack, value, *arguments = _STOP.unpack(found)
+        return Stop(kind == 1, architecture == AUDIT_ARCH, stack, value, arguments)
+
+    def set_result(self, value: int) -> None:
+        registers = self._registers()
+        registers[_RESULT] = value
+        self._set(registers)
+
+    def postpone(self, entry: Stop) -> Generator[None, Stop, None]:
+        """Put off the call that the thread is entering, so that it can `call` others. No signal handler runs."""
+        kernel.trace(_GET_MASK, self.tid, 8, self._mask)
+        kernel.trace(_SET_MASK, self.tid, 8, bytearray(b'\xff' * 8))
+        registers = self._registers()
+        self._again = list(registers)
+        self._again[_COUNTER] -= _CALL_BYTES
+        self._again[_NUMBER] = entry.value
+        if AARCH64:
+            kernel.trace_set(_SET_REGISTERS, self.tid, _ARM_CALL, bytearray(struct.pack('i', NUMBERS['getpid'])))
+        else:
+            registers[_X86_CALL] = NUMBERS['getpid']
+            self._set(registers)
+        yield
+
+    def call(self, name: str, *arguments: int) -> Generator[None, Stop, int]:
+        """Have the thread make a call. Returns its result, or its negated errno."""
+        registers = list(self._again)
+        registers[_NUMBER] = NUMBERS[name]
+        for place, register in enumerate(_ARGUMENTS):
+            registers[register] = arguments[place] if place < len(arguments) else 0
+        while True:
+            self._set(registers)
+            yield
+            if (result := (yield).value) not in _RESTARTS:
+                return result
+
+    def catch_up(self) -> None:
+        """Have the thread make the call that was put off, as soon as it runs again."""
+        self._set(self._again)
+        kernel.trace(_SET_MASK, self.tid, 8, self._mask)
+
+    def _registers(self) -> list[int]:
+        kernel.trace_set(_GET_REGISTERS, self.tid, _GENERAL, found := bytearray(_REGISTERS.size))
+        return list(_REGISTERS.unpack(found))
+
+    def _set(self, registers: Sequence[int]) -> None:
+        kernel.trace_set(_SET_REGISTERS, self.tid, _GENERAL, bytearray(_REGISTERS.pack(*registers)))
