@@ -369,6 +369,7 @@ class Plan:
             'authorization-mode': 'Webhook',
             'healthz-listen': join((lay.node_address(n), lay.agent_port(HEALTHZ_PORT))),
             'pod-manifest-path': str(lay.manifests(n)),
+            **({'components-dir': str(lay.runs(n))} if lay.component_pods else {}),
             'cluster-dns': lay.cluster_dns,
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
             **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),

@@ -116,6 +116,7 @@ class Layout:
     """The ranges of a private cluster. Those of another follow from its port base."""
     published: tuple[str, ...] = ()
     mounts: tuple[str, ...] = ()
+    component_pods: bool = False
 
     has_peers: ClassVar[bool] = False
     """Whether the cluster may have other machines. They share its roster, its ports and its keys."""
@@ -251,6 +252,10 @@ class Layout:
 
     def log(self, component: str) -> Path:
         return self.data / 'logs' / f'{component}.log'
+
+    def runs(self, n: int) -> Path:
+        """The records of the components that node `n` shows as mirror pods."""
+        return self.data / 'run' / f'components-{n}'
 
     def pid_file(self, component: str) -> Path:
         return self.data / 'run' / f'{component}.pid'

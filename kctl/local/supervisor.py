@@ -17,6 +17,7 @@ import signal
 import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 
 from kcore.backoff import Backoff
 from kcore.env import Env
@@ -26,6 +27,7 @@ from kctl.local.components import START_STAGES, STOP_ORDER, Component
 from kctl.local.layout import Layout, Role
 from kctl.local.logs import last_error
 from kctl.local.processes import call_oneself, die_with_parent, identity
+from kctl.local.runs import Recorder
 from kctl.local.stopping import STOP_GRACE_S
 from kctl.local.upkeep import Report, Upkeep
 from kctl.local.warm import Warm, shared
@@ -70,6 +72,10 @@ class Supervisor:
     _children: dict[str, Child] = field(default_factory=dict)
     _selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
     _stopping: bool = False
+    _runs: Recorder = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._runs = Recorder(self.layout, self.components, self.env, partial(self.report, 'unrecorded'))
 
     def run(self) -> None:
         """Start all, keep them running, and return once a stop signal has been obeyed."""
@@ -165,6 +171,7 @@ class Supervisor:
     def _ready(self, child: Child) -> None:
         if child.component.role == 'store':
             intact.mark_served(self.layout, int(child.component.flag('id')), self.env)
+        self._runs.ready(child.component)
         self.report('ready', child.component.name, '')
 
     def _unlisten(self, child: Child) -> None:
@@ -174,6 +181,7 @@ class Supervisor:
             child.readiness = -1
 
     def _start(self, child: Child) -> None:
+        self._runs.starting(child.component)
         child.readiness, ready = os.pipe2(os.O_CLOEXEC)
         parent = os.getpid()
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # in the child, our handler would swallow them
@@ -211,7 +219,8 @@ class Supervisor:
                 return
             for child in self._children.values():
                 if child.pid == pid:
-                    self._ended(child, os.waitstatus_to_exitcode(status))
+                    self._runs.ended(child.component, code := os.waitstatus_to_exitcode(status))
+                    self._ended(child, code)
 
     def _ended(self, child: Child, code: int) -> None:
         now = self.env.clock.monotonic()

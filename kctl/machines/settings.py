@@ -44,6 +44,7 @@ class Options:
     labels: str | None = None
     taints: tuple[str, ...] | None = None
     disable_agent: bool | None = None
+    component_pods: bool | None = None
     machine_programs: str | None = None
     image_sources: str | None = None
     registry_mirrors: tuple[str, ...] | None = None

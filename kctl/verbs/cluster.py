@@ -20,6 +20,7 @@ from kctl.local.network import network_options
 from kctl.verbs import cluster_end, cluster_run, volume
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
+    COMPONENT_PODS,
     DATA_DIR,
     NOT_EMPTY,
     PLAIN_DATA_DIR,
@@ -56,6 +57,7 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
     network_options,
     image_options,
     programs_option('allow'),
+    COMPONENT_PODS,
     backups.backup_options,
     click.option('--example', help='Run an example, such as hello, and wait until it is Available.'),
     click.option('--with-parent', is_flag=True, help='The cluster ends with the process that runs this command.'),

@@ -14,6 +14,7 @@ from kcore import imports
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError
 from kctl.local.network import network_options
+from kctl.verbs.lib.clusters import COMPONENT_PODS
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -30,6 +31,7 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
 @network_options
 @image_options
+@COMPONENT_PODS
 @click.argument('command', nargs=-1, required=True)
 def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) -> int:
     """Run COMMAND against a new cluster, then delete the cluster.
@@ -39,6 +41,8 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
     """
     if pods == 'process' and not LINUX:
         _fail(NO_CLUSTER, '--pods process needs Linux.')
+    if pods == 'simulated' and shape['component_pods']:
+        _fail(NO_CLUSTER, '--component-pods needs --pods process.')
     if shutil.which(command[0], os.F_OK) is None:
         _fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():

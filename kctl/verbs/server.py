@@ -14,7 +14,14 @@ from kctl.local.images import image_options
 from kctl.local.layout import PORT_BASE_MAX
 from kctl.local.network import network_options
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
-from kctl.verbs.lib.clusters import NOT_EMPTY, configurable, data_dir_option, one_line_errors, programs_option
+from kctl.verbs.lib.clusters import (
+    COMPONENT_PODS,
+    NOT_EMPTY,
+    configurable,
+    data_dir_option,
+    one_line_errors,
+    programs_option,
+)
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand
 from kctl.verbs.lib.suggestions import Commands
 
@@ -41,6 +48,7 @@ from kctl.verbs.lib.suggestions import Commands
 @NODE_TAINT
 @click.option('--disable-agent/--enable-agent', default=None, help='Run no pods on this server. Default: run pods.')
 @programs_option('refuse')
+@COMPONENT_PODS
 @click.option(
     '--network',
     type=click.Choice(['carrier', 'routes', 'vxlan']),

@@ -283,6 +283,11 @@ class Agent:
             tasks['volumes'] = self._volumes.run
         if self._network is not None:
             tasks |= self._network.tasks()
+        if (folder := self._config.components_dir) is not None:
+            from knode.pods.static.components import ComponentPods  # noqa: PLC0415 — few agents have them
+
+            components = ComponentPods(self._env, folder, self._config.name, self._keeper.address, self._mirrors)
+            self._server.find_component, tasks['component pods'] = components.find, components.run
         if (path := self._config.pod_manifest_path) is None:
             self._manager.static.set(())
         else:

@@ -57,6 +57,9 @@ class NodeConfig(Config):
     )
     volume_stats_period_s: float = Field(60.0, gt=0, description='Interval between measurements of what claims use.')
     pod_manifest_path: Path | None = Field(None, description='Directory of static pod manifests.')
+    components_dir: Path | None = Field(
+        None, description="Directory of a supervisor's records of components, which are shown as mirror pods."
+    )
     cpu: str = Field('', description='CPU capacity in cores; default: that of the machine.')
     memory: str = Field('', description='Memory capacity; default: that of the machine.')
     ephemeral_storage: str = Field('', description='Local storage capacity; default: that of the disk.')

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ import structlog
 from aiohttp import web
 from multidict import CIMultiDict
 
+from kcore.contracts.components import Runs
 from kcore.env import Env
 from kcore.meta.times import parse_time
 from kcore.network.serving import serving
@@ -58,6 +59,8 @@ class NodeServer:
         self._traffic = Traffic(env.clock, stats.registry)
         self._servers = contextlib.AsyncExitStack()
         self.port = 0
+        self.find_component: Callable[[str, str], Runs | None] = lambda namespace, name: None
+        """Finds the component that a mirror pod stands for."""
 
     async def start(self, *routes: web.RouteDef) -> None:
         """Start listening, also for these further authorized routes.
@@ -167,12 +170,9 @@ class NodeServer:
         where = request.match_info
         worker = self._workers.find(where['namespace'], where['pod'])
         if worker is None:
-            raise NotFoundError(f'pod "{where["pod"]}" not found\n')
+            return await _send(request, self._component_log(request))
         options = log_options(request.query, self._env)
         record = find_record(worker.state, where['container'], previous=_flag(request.query, 'previous'))
-        response = web.StreamResponse(headers={'Content-Type': 'text/plain'})
-        response.enable_chunked_encoding()
-        await response.prepare(request)
         changed = asyncio.Event()
         worker.listeners.add(changed)
 
@@ -180,15 +180,44 @@ class NodeServer:
             return request.transport is None or _ended(worker.state, record)
 
         try:
-            async with contextlib.aclosing(read_log(Path(record.log), options, ended, changed)) as pieces:
-                async for text in pieces:
-                    await response.write(text)
-            await response.write_eof()
-        except ConnectionError:
-            log.debug('log reader left', object=worker.state.key)
+            return await _send(request, read_log(Path(record.log), options, ended, changed))
         finally:
             worker.listeners.discard(changed)
-        return response
+
+    def _component_log(self, request: web.Request) -> AsyncGenerator[bytes]:
+        namespace, name, container = (request.match_info[key] for key in ('namespace', 'pod', 'container'))
+        runs = self.find_component(namespace, name)
+        if runs is None:
+            raise NotFoundError(f'pod "{name}" not found\n')
+        if container != runs.component:
+            raise BadRequestError(f'container {container} is not valid for pod {name}')
+        run = runs.last_ended if _flag(request.query, 'previous') else runs.latest
+        if run is None:
+            raise BadRequestError(f'previous terminated container "{container}" in pod "{name}" not found')
+
+        def ended() -> bool:
+            now = self.find_component(namespace, name)
+            return (
+                request.transport is None or now is None or bool(now.latest.finished) or now.restarts != runs.restarts
+            )
+
+        from knode.server import componentlogs  # noqa: PLC0415 — few agents have such pods
+
+        return componentlogs.read_log(runs, run, log_options(request.query, self._env), ended)
+
+
+async def _send(request: web.Request, pieces: AsyncGenerator[bytes]) -> web.StreamResponse:
+    response = web.StreamResponse(headers={'Content-Type': 'text/plain'})
+    response.enable_chunked_encoding()
+    await response.prepare(request)
+    try:
+        async with contextlib.aclosing(pieces):
+            async for text in pieces:
+                await response.write(text)
+        await response.write_eof()
+    except ConnectionError:
+        log.debug('log reader left', path=request.path)
+    return response
 
 
 def _pod_list(items: Sequence[Mapping[str, Any]]) -> web.Response:

@@ -40,6 +40,13 @@ NOT_EMPTY = _NotEmpty(click.STRING)
 DIRECTORY = _NotEmpty(click.Path(file_okay=False, path_type=Path))
 
 
+COMPONENT_PODS = click.option(
+    '--component-pods/--no-component-pods',
+    default=None,
+    help='Show the components as mirror pods in kube-system, with their logs. A new cluster does not.',
+)
+
+
 def programs_option(default: str) -> Callable[[Command], Command]:
     return click.option(
         '--machine-programs',

@@ -292,7 +292,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         | {f'backup_{name}': name for name in ('schedule', 'dir', 'passphrase_file', 'copy_dir', 'command')},
         {'without': ('scheduler',)},
         {'pod_network': 'private', 'pod_range': '10.1.0.0/16', 'service_range': '10.2.0.0/16'}
-        | {'published': ('8080:80',), 'mounts': ('/a:/b',)},
+        | {'published': ('8080:80',), 'mounts': ('/a:/b',), 'component_pods': True},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))

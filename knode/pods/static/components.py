@@ -1,0 +1,98 @@
+"""Shows the components of the cluster as mirror pods. The supervisor runs them, and records their runs in a directory.
+
+The labels and the priority are those of kubeadm's control plane. Source: cmd/kubeadm/app/util/staticpod/utils.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+from typing import NoReturn
+
+import orjson
+
+from kcore import __version__
+from kcore.contracts.components import SUFFIX, Run, Runs
+from kcore.env import Env
+from kcore.meta.objects import Obj, name_of
+from knode.node.linux.inotify import DirectoryWatch
+from knode.pods.static.manifest import static_pod
+from knode.pods.static.mirrors import Mirrors
+from knode.pods.status import RUNTIME
+
+NAMESPACE = 'kube-system'
+IMAGE = f'kubeling:{__version__}'
+RESCAN_S = 20.0
+
+
+class ComponentPods:
+    def __init__(self, env: Env, path: Path, node: str, address: str, mirrors: Mirrors) -> None:
+        self._env, self._path, self._node, self._address, self._mirrors = env, path, node, address, mirrors
+        self._shown: dict[str, tuple[Obj, Runs]] = {}
+        """The pod and the record of each component, by the pod's name."""
+
+    def find(self, namespace: str, name: str) -> Runs | None:
+        return self._shown[name][1] if namespace == NAMESPACE and name in self._shown else None
+
+    async def run(self) -> NoReturn:
+        """Follow the directory. The first pass does not wait, so that no mirror is deleted as an orphan."""
+        self._scan()
+        with DirectoryWatch(self._path) as watch:
+            while True:
+                watch.changed.clear()
+                self._scan()
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(watch.changed.wait(), RESCAN_S)
+
+    def _scan(self) -> None:
+        disk, before, self._shown = self._env.disk, self._shown, {}
+        for file in disk.listdir(self._path):
+            if file.endswith(SUFFIX) and (runs := Runs.load(disk, self._path / file)):
+                pod = static_pod(orjson.dumps(_manifest(runs)), file, self._node, self._env.clock.wall())
+                self._shown[name_of(pod)] = pod, runs
+                if name_of(pod) not in before or before[name_of(pod)][1] != runs:
+                    self._mirrors.keep(pod)
+                    self._mirrors.push(pod, status(runs, self._address), finished=False)
+        for name in sorted(before.keys() - self._shown.keys()):
+            self._mirrors.drop(before[name][0])
+
+
+def _manifest(runs: Runs) -> Obj:
+    tier = 'node' if runs.package == 'knode' else 'control-plane'
+    container = {'name': runs.component, 'image': IMAGE, 'command': ['python', '-m', runs.package]}
+    return {
+        'apiVersion': 'v1',
+        'kind': 'Pod',
+        'metadata': {'name': runs.name, 'namespace': NAMESPACE, 'labels': {'component': runs.component, 'tier': tier}},
+        'spec': {'containers': [container], 'hostNetwork': True, 'priorityClassName': 'system-node-critical'},
+    }
+
+
+def status(runs: Runs, address: str) -> Obj:
+    run, last = runs.latest, runs.last_ended
+    is_ready = bool(run.ready and not run.finished)
+    state: Obj = {'running': {'startedAt': run.started}}
+    if run.finished:
+        state = {'waiting': {'reason': 'CrashLoopBackOff'}} if run.exit_code else {'terminated': _terminated(run)}
+    container = {
+        'name': runs.component, 'image': IMAGE, 'imageID': '', 'restartCount': runs.restarts, 'ready': is_ready,
+        'started': not run.finished, 'containerID': f'{RUNTIME}://{runs.name}-{runs.restarts}',
+        'state': state,
+        'lastState': {'terminated': _terminated(last)} if last else {},
+    }  # fmt: skip
+    begun = {'status': 'True', 'lastTransitionTime': run.started}
+    ready = {'status': str(is_ready), 'lastTransitionTime': run.finished or run.ready or run.started}
+    conditions = dict.fromkeys(('PodReadyToStartContainers', 'Initialized', 'PodScheduled'), begun)
+    conditions |= dict.fromkeys(('Ready', 'ContainersReady'), ready)
+    return {
+        'phase': 'Running', 'conditions': [{'type': kind, **rest} for kind, rest in conditions.items()],
+        'hostIP': address, 'hostIPs': [{'ip': address}], 'podIP': address, 'podIPs': [{'ip': address}],
+        'startTime': run.started, 'containerStatuses': [container],
+    }  # fmt: skip
+
+
+def _terminated(run: Run) -> Obj:
+    reason = 'Error' if run.exit_code else 'Completed'
+    times = {'startedAt': run.started, 'finishedAt': run.finished}
+    return {'exitCode': run.exit_code, 'reason': reason, **times}

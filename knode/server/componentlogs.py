@@ -1,0 +1,83 @@
+"""The log of a component that is shown as a mirror pod. All its runs append to one file of plain lines."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import mmap
+import os
+import re
+from collections.abc import AsyncGenerator, Callable
+from typing import BinaryIO
+
+from kcore.contracts.components import Run, Runs
+from knode.logs.live.records import Formatter, LogOptions
+
+READ_BYTES = 1 << 17
+POLL_S = 0.2
+_TIME = re.compile(rb'"ts": "(\d{4}-\d\d-\d\dT[\d:.]+Z)"')
+
+
+async def read_log(runs: Runs, run: Run, options: LogOptions, ended: Callable[[], bool]) -> AsyncGenerator[bytes]:
+    """The text of the latest or the previous run. As with a container, it begins in the run's newest file."""
+    formatter, stamp = Formatter(options), run.started.encode()
+    blocks = _blocks(runs, run, options.tail_lines, ended if options.follow else lambda: True)
+    async with contextlib.aclosing(blocks):
+        async for block in blocks:
+            records = []
+            for line in block.removesuffix(b'\n').split(b'\n'):  # a line without a time belongs to the one before
+                stamp = found[1] if (found := _TIME.search(line)) else stamp
+                records.append(b'%s stderr F %s' % (stamp, line))
+            if text := formatter.text(b'\n'.join(records)):
+                yield text
+            if formatter.full:
+                return
+            await asyncio.sleep(0)
+
+
+async def _blocks(runs: Runs, run: Run, tail: int | None, ended: Callable[[], bool]) -> AsyncGenerator[bytes]:
+    is_latest = run is runs.latest
+    path = runs.log if is_latest or _inode(runs.log) == runs.latest.log_inode else f'{runs.log}.1'
+    if not (_inode(path) if is_latest else _inode(path) == runs.latest.log_inode):
+        return
+    with open(path, 'rb') as file:  # noqa: ASYNC230 — a local file, read in small pieces
+        found = os.fstat(file.fileno())
+        end = found.st_size if is_latest else min(found.st_size, runs.latest.log_offset)
+        start = min(end, run.log_offset) if found.st_ino == run.log_inode else 0
+        file.seek(start if tail is None else _tail(file, start, end, tail))
+        while file.tell() < end and (block := _lines(file, min(READ_BYTES, end - file.tell()))):
+            yield block
+        over = not is_latest or ended()
+        while not over:
+            await asyncio.sleep(POLL_S)
+            over, rotated = ended(), _inode(path) not in {0, os.fstat(file.fileno()).st_ino}
+            while block := _lines(file, READ_BYTES):
+                yield block
+            if rotated:
+                async with contextlib.aclosing(_blocks(runs, run, None, ended)) as newer:
+                    async for block in newer:
+                        yield block
+                return
+
+
+def _lines(file: BinaryIO, size: int) -> bytes:
+    block = file.read(size)
+    return block if block.endswith(b'\n') else block + file.readline(READ_BYTES)
+
+
+def _tail(file: BinaryIO, start: int, end: int, lines: int) -> int:
+    """The offset of the last lines between two offsets."""
+    if start == end:
+        return start
+    with mmap.mmap(file.fileno(), end, access=mmap.ACCESS_READ) as text:
+        at = end - 1
+        while lines and at >= 0:
+            at, lines = text.rfind(b'\n', start, at), lines - 1
+    return max(start, at + 1)
+
+
+def _inode(path: str) -> int:
+    try:
+        return os.stat(path).st_ino
+    except FileNotFoundError:
+        return 0
