@@ -15,6 +15,7 @@ from kcore.env import Env
 from kctl.local import clusters, hints
 from kctl.local.layout import ClusterError, MachineLayout
 from kctl.machines import variables
+from knode.runtime import delegation
 
 NAME = 'kubeling.service'
 BOOTED = Path('/run/systemd/system')
@@ -48,6 +49,12 @@ LimitNOFILE=524288
 [Install]
 WantedBy={target}
 """
+OWN_GROUP = f'{delegation.MOUNT}/system.slice/%n'
+DELEGATED = rf"""Environment={delegation.UNIT_VARIABLE}={OWN_GROUP}
+# While pods outlive a crash, the unit can only start again in a control group that hands no controllers down.
+ExecStopPost=-find {OWN_GROUP} -depth -type d \
+  -exec sh -c 'echo -cpu -memory -pids >$$0/cgroup.subtree_control' {{}} \;"""
+"""The settings of an ordinary user's system unit, which can get no scope (`knode.runtime.delegation`)."""
 
 
 def command(layout: MachineLayout) -> list[str]:
@@ -72,7 +79,8 @@ def unit(layout: MachineLayout, *, user: bool) -> str:
     if re.fullmatch(r'[^\n]*[^\s\\]', directory := os.getcwd()):  # for relative paths in variables; it has no quoting
         settings.append('WorkingDirectory=-' + directory.replace('%', '%%'))
     if not user:
-        settings.append(f'User={layout.data.stat().st_uid}')
+        uid = layout.data.stat().st_uid
+        settings += [f'User={uid}', *([DELEGATED] if uid else [])]
     target = 'default.target' if user else 'multi-user.target'
     return UNIT.format(start=_exec_start(layout), settings='\n'.join(settings), target=target)
 

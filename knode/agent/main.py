@@ -55,6 +55,7 @@ from knode.pods.stats.collector import Collector
 from knode.pods.statuses import Statuses
 from knode.pods.watchdog import Watchdog
 from knode.pods.workers import Workers
+from knode.runtime import delegation
 from knode.runtime.capabilities import encoded, table
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.process import ProcessDriver
@@ -72,6 +73,8 @@ log = structlog.get_logger('knode.agent')
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled or replaced by a new agent."""
     os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
+    if 'registry' in config.image_sources and not config.cgroup_root:
+        await delegation.take(env, config.data_dir.absolute())
     metrics = KubeletMetrics()
     access, observe = kubeconfig.load(config.kubeconfig, env), RequestMetrics(metrics.registry).observe
     with closing(Handover(config.data_dir)) as handover:

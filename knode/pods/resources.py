@@ -99,7 +99,7 @@ def _score(c: Obj, total: int) -> int:
 def limits_of(pod: Obj, c: Obj, pod_pids: int) -> Limits:
     """The container's limits, for the kernel to enforce where it can. pod_pids: the pod's process limit, or 0."""
     return Limits(
-        cpu_milli=limit(c, 'cpu'),
+        cpu_milli=limit(c, 'cpu') or limit(pod['spec'], 'cpu'),
         cpu_request_milli=_asked(c).get('cpu', 0),
         memory_bytes=limit(c, 'memory') or limit(pod['spec'], 'memory'),
         pod_pids=pod_pids,

@@ -85,7 +85,7 @@ def _watched(state: PodState) -> _Watched | None:
     handle = state.handle
     if handle is None or not is_limited(state.pod):
         return None
-    by_kernel = state.driver.capabilities.limits_memory
+    by_kernel = 'memory' in state.driver.capabilities.controllers
     running = {r.name: r for r in state.driver.observe(handle) if r.running and not (by_kernel and r.facts.cgroups)}
     return _Watched(state.pod, state.driver, handle, running) if running else None
 

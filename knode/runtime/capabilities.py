@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import pwd
 import shutil
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import astuple, dataclass
 
 import orjson
@@ -16,14 +16,13 @@ import orjson
 from kcore.contracts.capabilities import NO_IMAGES
 from kcore.env import Disk
 from knode.node.linux.userns import Ids, subordinate
-from knode.runtime import remedies
+from knode.runtime import delegation, remedies
 from knode.runtime.driver import Capabilities
 
 FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
 NO_NAMESPACE, NO_OVERLAY = 'no user namespace', 'overlayfs does not work'
 """The end of one reason why a node runs no images, and the beginning of another."""
 OTHER_DISK = '(as yourself) choose a --data-dir, or a TMPDIR for `kctl cluster run`, on ext4, XFS or Btrfs'
-DELEGATE = '(as yourself) systemd-run --user --scope kctl cluster up'
 SUBORDINATE = '100000-165535'
 
 
@@ -58,16 +57,20 @@ def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
     yield _users(can.ids) if can.ids is not None else Row('users', "only the agent's", unlock)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
     yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''), unlock)
-    if can.limits_memory:
-        yield Row('limits', 'enforced by control groups')
-    else:
-        delegates = not images and os.path.exists('/sys/fs/cgroup/user.slice')
-        yield Row('limits', 'memory is watched by the agent, cpu is free', DELEGATE if delegates else '')
+    yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
     first = int(remedies.setting(disk, FIRST_PORT) or 0)
     if os.geteuid() != 0 and first > 0:
         have = f"pods' ports below {first} are reached by pods, not by this machine"
         remedy = '' if remedies.in_docker(disk) else remedies.sysctl({FIRST_PORT: '0'})
         yield Row('ports', f'pods cannot listen below {first}' if 'network' in can.refusals else have, remedy)
+
+
+def limits(controllers: Collection[str]) -> str:
+    """What becomes of the limits of memory, cpu and pids on a node whose control groups have these controllers."""
+    fates: dict[str, list[str]] = {}
+    for name, otherwise in (('memory', 'watched by the agent'), ('cpu', 'not enforced'), ('pids', 'not enforced')):
+        fates.setdefault('enforced by control groups' if name in controllers else otherwise, []).append(name)
+    return '; '.join(f'{", ".join(names)}: {fate}' for fate, names in fates.items())
 
 
 def _users(ids: Ids) -> Row:

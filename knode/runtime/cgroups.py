@@ -1,9 +1,9 @@
 """Control groups of containers, version 1 or 2: limits, counters, and whether the kernel killed for memory.
 
 Theory: a container's group is `<root>/pod<uid>/<container id>` in every hierarchy that can be written; what cannot is
-done without, and `Cgroups.limits_memory` says whether memory is among it. The agent makes the groups and reads them,
-the shim's child enters them before it becomes the container. Only containers are moved, and nothing outside of `root`
-is touched.
+done without, and `Cgroups.controllers` says what is left. The agent makes the groups and reads them, the shim's child
+enters them before it becomes the container. A container's record names its groups, which an earlier release may have
+made elsewhere.
 Source: the kernel's admin-guide/cgroup-v2.rst and cgroup-v1/, pkg/kubelet/cm/helpers_linux.go.
 """
 
@@ -12,14 +12,15 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import structlog
 
 from kcore.env import Env
-from knode.node.machine import short_hash
+from knode.node.linux import host
+from knode.runtime import delegation
 from knode.runtime.driver import Limits, Stats
 
 log = structlog.get_logger('knode.cgroups')
@@ -28,7 +29,7 @@ CONTROLLERS = ('cpu', 'cpuacct', 'memory', 'pids')
 CPU_PERIOD_US = 100_000
 CPU_QUOTA_US_MIN = 1_000
 CPU_SHARES_MIN, CPU_SHARES_MAX = 2, 262_144
-PROCS = 'cgroup.procs'
+PROCS, HANDED_DOWN = 'cgroup.procs', 'cgroup.subtree_control'
 NO_SWAP = {True: 'memory.swap.max', False: 'memory.swappiness'}
 """The file that turns swap off, by `unified`. At 0, a container over its limit is killed (the kubelet's NoSwap)."""
 
@@ -61,39 +62,55 @@ def mounted(mountinfo: str, root: str) -> Hierarchies:
     return Hierarchies(False, first)
 
 
-def delegated(machine: Hierarchies, own: str, name: str) -> Hierarchies:
+def delegated(machine: Hierarchies, own: str, name: str, *, systemd: bool) -> Hierarchies:
     """Find a place for the group `name` that needs no administrator. own: the text of /proc/self/cgroup.
 
     Version 1: below the agent's own groups. Version 2 allows no processes in a group that hands controllers down, so it
-    is the nearest ancestor that the agent may write and that hands down memory, such as a slice of `user@.service`.
+    is an ancestor: under systemd the one of `delegation.take`, else the nearest one that can hand them down.
     """
-    rows = (line.split(':', 2) for line in own.splitlines())
-    paths = {controller: path.lstrip('/') for _, names, path in rows for controller in names.split(',')}
     found = {}
-    for controller, top in machine.roots.items():
-        group = top / paths.get('' if machine.unified else controller, '')
-        upwards = (g for g in (group, *group.parents) if g.is_relative_to(top) and _hands_down_memory(g))
-        parent = next(upwards, None) if machine.unified else group
+    for controller, (group, *ancestors) in _lineages(machine, own).items():
+        if not machine.unified:
+            parent: Path | None = group
+        elif systemd:
+            parent = group.parent if group.name == delegation.LEAF else None
+        else:
+            parent = next(filter(_can_hand_down, (group, *ancestors)), None)
         if parent is not None and all(os.access(path, os.W_OK) for path in (parent, parent / PROCS)):
             found[controller] = parent / name
     return Hierarchies(machine.unified, found, automatic=True)
 
 
+def _lineages(machine: Hierarchies, own: str) -> dict[str, list[Path]]:
+    """The agent's own group and its ancestors, by controller."""
+    rows = (line.split(':', 2) for line in own.splitlines())
+    paths = {controller: path.lstrip('/') for _, names, path in rows for controller in names.split(',')}
+    groups = {c: top / paths.get('' if machine.unified else c, '') for c, top in machine.roots.items()}
+    return {c: [g for g in (at, *at.parents) if g.is_relative_to(machine.roots[c])] for c, at in groups.items()}
+
+
+def _can_hand_down(group: Path) -> bool:
+    """Whether a group has no processes, or is the machine's root, which has no type and may have them."""
+    return (group / PROCS).exists() and not ((group / 'cgroup.type').exists() and _read(group / PROCS))
+
+
+def _of_this_process(env: Env) -> tuple[Hierarchies, str]:
+    try:
+        mountinfo, own = (env.disk.read(Path('/proc/self') / file).decode() for file in ('mountinfo', 'cgroup'))
+    except FileNotFoundError:  # a kernel without control groups
+        return Hierarchies(False), ''
+    return mounted(mountinfo, ''), own
+
+
 def automatic(env: Env, data_dir: Path) -> Hierarchies:
     """The hierarchies that an agent in this process's control group uses by default. See `delegated`."""
-    mountinfo, own = (env.disk.read(Path('/proc/self') / file).decode() for file in ('mountinfo', 'cgroup'))
-    return delegated(mounted(mountinfo, ''), own, f'kubeling-{short_hash(str(data_dir))}')
+    return delegated(*_of_this_process(env), delegation.name_of(data_dir), systemd=delegation.applies())
 
 
 def discard(env: Env, data_dir: Path) -> None:
-    """Remove the automatic groups of an agent that has stopped before its pods."""
-    with contextlib.suppress(FileNotFoundError):  # a kernel without control groups
-        _prune(set(automatic(env, data_dir).roots.values()))
-
-
-def _hands_down_memory(group: Path) -> bool:
-    control = group / 'cgroup.subtree_control'
-    return control.exists() and b'memory' in _read(control).split()
+    """Remove the automatic groups of an agent that has stopped before its pods. systemd removes those of a scope."""
+    places = {group for lineage in _lineages(*_of_this_process(env)).values() for group in lineage}
+    _prune(filter(Path.exists, (place / delegation.name_of(data_dir) for place in places)))
 
 
 def shares(milli_cpu: int) -> int:
@@ -133,7 +150,8 @@ class Cgroups:
     def __init__(self, env: Env, hierarchies: Hierarchies) -> None:
         self._env, self._unified, self.automatic = env, hierarchies.unified, hierarchies.automatic
         self._roots = {c: p for c, p in hierarchies.roots.items() if self._usable(c, p)}
-        log.info('control groups', unified=self._unified, controllers=sorted(self._roots))
+        if hierarchies.roots:
+            log.info('control groups', unified=self._unified, controllers=sorted(self._roots))
 
     @staticmethod
     def of_machine(env: Env, root: str) -> Cgroups:
@@ -148,90 +166,113 @@ class Cgroups:
             _prune(set(self._roots.values()))
 
     @property
-    def limits_memory(self) -> bool:
-        return 'memory' in self._roots
+    def controllers(self) -> tuple[str, ...]:
+        return tuple(sorted(self._roots))
 
     def _usable(self, controller: str, root: Path) -> bool:
         try:
             root.mkdir(mode=0o755, parents=True, exist_ok=True)
             if self._unified:
-                self._delegate(root, (controller,))
+                for group in (root.parent, root) if self.automatic else (root,):
+                    _hand_down(group, (controller,))
             return os.access(root, os.W_OK)
         except OSError as e:
             log.warning('control group unavailable', controller=controller, path=str(root), err=e.strerror)
             return False
 
-    @staticmethod
-    def _delegate(group: Path, controllers: Iterable[str]) -> None:
-        _write(group / 'cgroup.subtree_control', ' '.join(f'+{c}' for c in sorted(controllers)))
-
     def _pods(self, uid: str) -> set[Path]:
         return {root / f'pod{uid}' for root in self._roots.values()}
 
+    def admits(self, shim: int) -> bool:
+        """Whether this shim's children may enter the groups. One of an earlier release may lie outside the scope."""
+        root = next(iter(self._roots.values()), None)
+        if root is None or not self._unified or not root.is_relative_to(delegation.MOUNT):
+            return root is not None
+        try:
+            return os.access(f'{os.path.commonpath((root, delegation.group_of(shim)))}/{PROCS}', os.W_OK)
+        except OSError:  # it has ended
+            return False
+
     def make(self, uid: str, container_id: str, limits: Limits) -> list[str]:
-        """Create the container's groups, and return the files by which a process enters them."""
+        """Create the container's groups or set them anew, and return the files by which a process enters them."""
         entries = []
-        wanted = files(limits, unified=self._unified)
         for pod in sorted(self._pods(uid)):
             group = pod / container_id
             here = [c for c, root in self._roots.items() if root == pod.parent]
             try:
-                pod.mkdir(mode=0o755, exist_ok=True)
+                group.mkdir(mode=0o755, parents=True, exist_ok=True)
                 if self._unified:
-                    self._delegate(pod, here)
+                    _hand_down(pod.parent, here)
+                    _hand_down(pod, here)
                 if limits.pod_pids and 'pids' in here:
                     _write(pod / 'pids.max', str(limits.pod_pids))
-                group.mkdir(mode=0o755, exist_ok=True)
-                for controller in here:
-                    for file, value in wanted.get(controller, {}).items():
-                        _write(group / file, value)
-                if 'memory' in here and (swap := group / NO_SWAP[self._unified]).exists():
-                    _write(swap, '0')
+                self.limit([str(group / PROCS)], limits)
             except OSError as e:
                 log.warning('control group not made', path=str(group), err=e.strerror, file=e.filename)
                 continue
             entries.append(str(group / PROCS))
         return entries
 
-    def stats(self, uid: str, container_id: str) -> Stats | None:
-        """The container's usage; None unless its groups count CPU time, memory and processes."""
-        roots = self._roots
-        if not {'cpu' if self._unified else 'cpuacct', 'memory', 'pids'} <= roots.keys():
-            return None
-        part = Path(f'pod{uid}') / container_id
+    def enforced(self, entries: Sequence[str]) -> list[str]:
+        """The controllers of the groups that `make` has returned."""
+        return [c for c, root in self._roots.items() if any(entry.startswith(f'{root}/') for entry in entries)]
+
+    def limit(self, entries: Sequence[str], limits: Limits) -> None:
+        """Set the limits for which a container's groups have a controller. Raises OSError."""
+        wanted = files(limits, unified=self._unified)
+        for values in (*wanted.values(), {NO_SWAP[self._unified]: '0'}):
+            for name, value in values.items():
+                if path := _find(entries, name):
+                    _write(path, value)
+
+    def stats(self, entries: Sequence[str]) -> Stats | None:
+        """A container's usage; None unless its groups count CPU time, memory and processes."""
+
+        def read(name: str) -> bytes:
+            path = _find(entries, name)
+            return _read(path) if path else b''
+
         try:
-            if self._unified:
-                group = roots['cpu'] / part
-                cpu_ns = _table(_read(group / 'cpu.stat'))['usage_usec'] * 1000
-                used, cold = int(_read(group / 'memory.current')), 'inactive_file'
+            if self._unified:  # cpu.stat needs no controller
+                cpu_ns = _table(read('cpu.stat'))['usage_usec'] * 1000
+                used, cold = int(read('memory.current')), 'inactive_file'
             else:
-                cpu_ns = int(_read(roots['cpuacct'] / part / 'cpuacct.usage'))
-                used, cold = int(_read(roots['memory'] / part / 'memory.usage_in_bytes')), 'total_inactive_file'
-            reclaimable = _table(_read(roots['memory'] / part / 'memory.stat')).get(cold, 0)
-            return Stats(cpu_ns, max(0, used - reclaimable), int(_read(roots['pids'] / part / 'pids.current')))
-        except (OSError, ValueError, KeyError):  # it has just ended
+                cpu_ns = int(read('cpuacct.usage'))
+                used, cold = int(read('memory.usage_in_bytes')), 'total_inactive_file'
+            return Stats(cpu_ns, max(0, used - _table(read('memory.stat')).get(cold, 0)), int(read('pids.current')))
+        except (OSError, ValueError, KeyError):  # a controller is missing, or it has just ended
             return None
 
-    def oom_killed(self, uid: str, container_id: str) -> bool:
-        if 'memory' not in self._roots:
-            return False
-        group = self._roots['memory'] / f'pod{uid}' / container_id
+    def oom_killed(self, entries: Sequence[str]) -> bool:
+        path = _find(entries, 'memory.events' if self._unified else 'memory.oom_control')
         try:
-            return _table(_read(group / ('memory.events' if self._unified else 'memory.oom_control')))['oom_kill'] > 0
+            return path is not None and _table(_read(path))['oom_kill'] > 0
         except (OSError, ValueError, KeyError):
             return False
 
-    def remove(self, uid: str, container_id: str = '') -> None:
-        """Remove the groups of a container, or of a whole pod. Groups that still have processes stay for `sweep`."""
-        for pod in self._pods(uid):
-            groups = [pod / container_id] if container_id else [*_groups(pod), pod]
-            for group in groups:
-                _remove(group)
+    def remove(self, entries: Iterable[str]) -> None:
+        """Remove the groups of a container. Groups that still have processes stay for `sweep`."""
+        for entry in entries:
+            _remove(Path(entry).parent)
+
+    def remove_pod(self, uid: str, entries: Iterable[str]) -> None:
+        earlier = {Path(entry).parent.parent.with_name(f'pod{uid}') for entry in entries}
+        _prune(self._pods(uid) | earlier)
 
     def sweep(self) -> None:
         """Remove the empty groups of pods, which a killed agent leaves behind."""
         for root in set(self._roots.values()):
             _prune(_groups(root))
+
+
+def _hand_down(group: Path, controllers: Iterable[str]) -> None:
+    _write(group / HANDED_DOWN, ' '.join(f'+{c}' for c in sorted(controllers)))
+
+
+def _find(entries: Iterable[str], name: str) -> Path | None:
+    """The file with this name in one of a container's groups."""
+    paths = (entry.removesuffix(PROCS) + name for entry in entries)
+    return next((Path(path) for path in paths if os.access(path, os.F_OK)), None)
 
 
 def _prune(groups: Iterable[Path]) -> None:
@@ -257,20 +298,11 @@ def _groups(group: Path) -> list[Path]:
 
 
 def _read(path: Path) -> bytes:
-    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        return os.read(fd, 1 << 16)
-    finally:
-        os.close(fd)
+    return host.read_file(str(path))
 
 
 def _write(path: Path, text: str) -> None:
-    """Write to a cgroup file, which needs the text in a single system call."""
-    fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
-    try:
-        os.write(fd, text.encode())
-    finally:
-        os.close(fd)
+    host.write_file(str(path), text)
 
 
 def _table(data: bytes) -> dict[str, int]:

@@ -32,8 +32,8 @@ class Capabilities:
     isolates_pids: bool = False
     """Containers see their own processes only, and nothing of them outlives the sandbox."""
     isolates_network: bool = False
-    limits_memory: bool = False
-    """The kernel holds containers with `Facts.cgroups` to their memory limits; a watchdog holds the others."""
+    controllers: Sequence[str] = ()
+    """The controllers that limit containers with `Facts.cgroups`. Without `memory`, a watchdog does that."""
     ids: Ids | None = None
     """The user ids of containers; None if there is neither a user namespace nor the privilege to do without."""
     refusals: Mapping[str, str] = field(default_factory=dict)

@@ -34,6 +34,10 @@ class Facts:
     """Whether the container's root is made of an image's layers."""
     cgroups: Sequence[str] = ()
     """The files by which a process enters its control groups."""
+    limit_files: bool = False
+    """Whether plain files state its limits (`knode.runtime.limit_files`)."""
+    limits: Sequence[int] = ()
+    """The fields of the `Limits` that its groups or files have."""
 
     cwd: str = ''
     uid: int | None = None

@@ -25,7 +25,7 @@ from knode.node.errors import ShimError, ShimGone
 from knode.node.linux import host, userns
 from knode.node.linux.userns import Ids
 from knode.runtime import reach, remains, shim_v1, usage
-from knode.runtime.cgroups import Cgroups
+from knode.runtime.cgroups import Cgroups, Hierarchies
 from knode.runtime.driver import (
     Attachment,
     Capabilities,
@@ -37,6 +37,7 @@ from knode.runtime.driver import (
     Stats,
     Streams,
 )
+from knode.runtime.limiter import Limiter
 from knode.runtime.networked import Networked
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.state import STATE_FILE, State, latest
@@ -53,7 +54,7 @@ NS_PER_S = 1_000_000_000
 class _Pod:
     """What is known of one sandbox."""
 
-    def __init__(self, handle: Handle, changed: Callable[[], None], cgroups: Cgroups | None) -> None:
+    def __init__(self, handle: Handle, changed: Callable[[], None], cgroups: Cgroups) -> None:
         self.handle, self.changed, self.cgroups = handle, changed, cgroups
         self.records: dict[str, Record] = {}
         self.connection: ShimConnection | None = None
@@ -72,7 +73,7 @@ class _Pod:
 
     def take(self, data: Mapping[str, Any]) -> Record:
         record = Record.from_json(data)
-        if record.signal == signal.SIGKILL and self.cgroups and self.cgroups.oom_killed(self.handle.uid, record.id):
+        if record.signal == signal.SIGKILL and self.cgroups.oom_killed(record.facts.cgroups):
             record = replace(record, reason='OOMKilled')
         known = self.records.get(record.id)
         if known is not None and known.finished_ns and not record.finished_ns:
@@ -80,8 +81,7 @@ class _Pod:
         self.records[record.id] = record
         for old in [r for r in self.records.values() if r.name == record.name and r.attempt < record.attempt - 1]:
             del self.records[old.id]
-            if self.cgroups:
-                self.cgroups.remove(self.handle.uid, old.id)
+            self.cgroups.remove(old.facts.cgroups)
         return record
 
     def shim(self) -> ShimConnection:
@@ -94,18 +94,16 @@ class ProcessDriver:
     name = 'process'
 
     def __init__(self, env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None) -> None:
-        self.capabilities = Capabilities(
-            change_user=os.geteuid() == 0, limits_memory=cgroups is not None and cgroups.limits_memory
-        )
-        self._env, self._cgroups = env, cgroups
+        self._env, self._cgroups = env, cgroups or Cgroups(env, Hierarchies(False))
+        self.capabilities = Capabilities(change_user=os.geteuid() == 0, controllers=self._cgroups.controllers)
+        self._limiter = Limiter(self._cgroups)
         self._zygote = Zygote(env)
         self._networked = Networked(env, networks)
         self.errand = self._networked.errand
         self._pods: dict[str, _Pod] = {}
 
     async def prepare(self) -> None:
-        if self._cgroups:
-            self._cgroups.sweep()
+        self._cgroups.sweep()
         self._zygote.ids = await self._env.disk.offload(userns.available)
         # One after the other: preparing the network ends the zygote.
         failures = await self._zygote.probe() | {'network': await self._networked.refusal()}
@@ -123,8 +121,7 @@ class ProcessDriver:
                 pod.connection.close()
         await self._zygote.close()
         await self._networked.close()
-        if self._cgroups:
-            self._cgroups.close()
+        self._cgroups.close()
 
     async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
         self._restore(sandbox)
@@ -155,6 +152,7 @@ class ProcessDriver:
                 state = await connection.call('status')
                 if state['pid'] == handle.pid:
                     self._hold(handle, changed, connection, state)
+                    self._limiter.restore(handle, self.observe(handle))
                     return True
                 connection.close()
                 raise ShimGone('another shim has the socket')
@@ -212,14 +210,13 @@ class ProcessDriver:
 
     async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
         pod = self._pod(handle)
-        if self._cgroups and (not self._cgroups.automatic or (spec.root and spec.limits != Limits())):
-            made = self._cgroups.make(handle.uid, spec.id, spec.limits)
-            spec = replace(spec, facts=replace(spec.facts, cgroups=tuple(made)))
-        cgroups = spec.facts.cgroups
+        own_mounts = bool(spec.root) or self.capabilities.isolates_fs
+        facts, limited = self._limiter.prepare(handle, spec, own_mounts=own_mounts)
+        spec = replace(spec, facts=facts)
         if pod.protocol == 1:
-            wanted = shim_v1.start_spec(spec, cgroups)
+            wanted = shim_v1.start_spec(spec, facts.cgroups)
         else:
-            wanted = spec.to_json() | self._identity(spec) | {'cgroups': cgroups}
+            wanted = spec.to_json() | self._identity(spec) | limited
         return pod.take(await pod.shim().call('start', spec=wanted))
 
     def _identity(self, spec: ContainerSpec) -> dict[str, Any]:
@@ -240,8 +237,8 @@ class ProcessDriver:
 
     async def resize(self, handle: Handle, container_id: str, limits: Limits) -> None:
         record = self._pod(handle).records.get(container_id)
-        if self._cgroups and record and record.facts.cgroups:
-            self._cgroups.make(handle.uid, container_id, limits)
+        if record and (changes := self._limiter.resize(handle, record, limits)):
+            await self.annotate(handle, container_id, changes)
 
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:
         pod = self._pod(handle)
@@ -315,8 +312,8 @@ class ProcessDriver:
         pod = self._pods.pop(handle.uid, None)
         if pod is not None and pod.connection is not None:
             pod.connection.close()
-        if self._cgroups:
-            self._cgroups.remove(handle.uid)
+        records = pod.records.values() if pod else ()
+        self._cgroups.remove_pod(handle.uid, [entry for r in records for entry in r.facts.cgroups])
 
     def memory_bytes(self, handle: Handle, container_id: str) -> int:
         running = {r.id: r for r in self.observe(handle) if r.running and r.id == container_id}
@@ -324,6 +321,4 @@ class ProcessDriver:
 
     def stats(self, handle: Handle) -> Mapping[str, Stats]:
         running = {r.id: r for r in self.observe(handle) if r.running and host.start_ticks(r.pid) == r.start_ticks}
-        counted = {i: s for i in running if self._cgroups and (s := self._cgroups.stats(handle.uid, i)) is not None}
-        others = {i: r for i, r in running.items() if i not in counted}
-        return counted | (usage.by_container(handle.pid, others) if others else {})
+        return self._limiter.measure(handle, running)

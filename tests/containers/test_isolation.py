@@ -224,13 +224,6 @@ async def test_a_program_of_the_machine_with_another_user_may_enter_its_director
     assert found == ['65534', 'entered']
 
 
-@pytest.mark.needs('root', 'cgroups')
-async def test_a_container_reads_its_limit_from_its_control_group_and_does_not_swap(pods):
-    assert 'enforced by control groups' in pods.machine.printed
-    script = 'cd /sys/fs/cgroup; cat memory.max memory.swap.max memory/memory.limit_in_bytes memory/*.swappiness 2>&-'
-    assert await pods.script(script, container={'resources': {'limits': {'memory': '32Mi'}}}) == [str(32 << 20), '0']
-
-
 async def test_the_summary_has_memory_processes_and_network_of_a_pod(pods):
     pod = await pods.idle()
     path = f'/api/v1/nodes/{pod["spec"]["nodeName"]}/proxy/stats/summary'

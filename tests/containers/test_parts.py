@@ -15,7 +15,6 @@ from knode.pods import isolation, security
 from knode.pods.steps.image import signal_number
 from knode.pods.volumes.etc import without_local_servers
 from knode.runtime import shim_v1
-from knode.runtime.cgroups import Hierarchies, delegated
 from knode.runtime.driver import ContainerSpec, Root
 from knode.runtime.shim import accounts, seccomp
 from knode.runtime.shim.syscalls import TABLE
@@ -82,17 +81,6 @@ def test_programs_of_the_machine_use_its_network_unless_the_pod_or_the_node_asks
 def test_the_stub_resolver_of_the_machine_is_replaced_by_the_clusters():
     found = without_local_servers('nameserver 127.0.0.53\nsearch lan\n', '127.96.0.10')
     assert found == 'nameserver 127.96.0.10\nsearch lan\n'
-
-
-def test_control_groups_go_beside_the_scope_that_systemd_gave_the_agent(tmp_path):
-    scope = tmp_path / 'user.slice/user@1.service/app.slice/terminal.scope'
-    scope.mkdir(parents=True)
-    machine, own = Hierarchies(True, {'memory': tmp_path}), f'0::/{scope.relative_to(tmp_path)}\n'
-    assert not delegated(machine, own, 'k').roots
-    for group in (scope, scope.parent, scope.parent.parent):
-        (group / 'cgroup.procs').touch()
-        (group / 'cgroup.subtree_control').write_text('' if group == scope else 'memory pids\n')
-    assert delegated(machine, own, 'k').roots == {'memory': scope.parent / 'k'}
 
 
 def test_a_tree_deeper_than_the_stack_is_removed(tmp_path, monkeypatch):

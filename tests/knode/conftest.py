@@ -109,8 +109,8 @@ class Rig:
         container_id = f'{handle.uid}-{number}-{os.getpid()}'
         spec = ContainerSpec(
             id=container_id, name=more.pop('name', 'c'), attempt=number, argv=argv,
-            env={'PATH': os.environ['PATH'], MARK: container_id}, cwd=more.pop('cwd', handle.directory),
-            log=f'{handle.directory}/logs/{number}.log', **more,
+            env={'PATH': os.environ['PATH'], MARK: container_id, **more.pop('env', {})},
+            cwd=more.pop('cwd', handle.directory), log=f'{handle.directory}/logs/{number}.log', **more,
         )  # fmt: skip
         return await self.driver.start(handle, spec)
 

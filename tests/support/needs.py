@@ -126,6 +126,7 @@ NEEDS: dict[str, Need] = {
     'gosu': debian('gosu', 'gosu'),
     'h2load': debian('nghttp2-client', 'h2load'),
     'ip': debian('iproute2', 'ip'),
+    'java': debian('default-jre-headless', '/usr/bin/java'),
     'kube-apiserver': Need(
         lambda: shutil.which('kube-apiserver'),
         'micromamba create -p DIR -c conda-forge kubernetes-server=1.33.4 etcd, and add DIR/bin to the PATH',

@@ -167,13 +167,14 @@ def _arrange_mounts(spec: Mapping[str, Any], beside: int, *, tty: bool) -> None:
         return
     try:
         if beside >= 0:
-            kernel.join(beside, kernel.CLONE_NEWNS | (kernel.CLONE_NEWCGROUP if spec['root'] else 0))
+            own_groups = spec['root'] or spec.get('cgroup_view')
+            kernel.join(beside, kernel.CLONE_NEWNS | (kernel.CLONE_NEWCGROUP if own_groups else 0))
         elif spec['root']:
             rootfs.enter(spec, tty=tty)
         else:
             mounts.mount_all(
                 spec['mounts'], str(spec['staging']), read_only_root=bool(spec.get('read_only_root')),
-                own_proc=bool(spec['own_proc']),
+                own_proc=bool(spec['own_proc']), groups=spec.get('cgroup_view'),
             )  # fmt: skip
     except mounts.MountError as e:
         raise StartError(f'error mounting volumes: {e}') from e

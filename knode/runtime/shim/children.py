@@ -42,6 +42,7 @@ class Children:
         """Start a container's process. Raises StartError."""
         spec['own_proc'] = self.pids.own
         spec['own_mounts'] = bool(self.pids.own or spec['root'] or spec['mounts'] or spec['read_only_root'])
+        spec['own_mounts'] |= bool(spec.get('cgroup_view'))
         try:
             started = self._spawn(c, spec, stdio, tty=tty)
         except OSError as e:

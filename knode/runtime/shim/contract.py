@@ -3,6 +3,8 @@
 SOCKET_FILE = 'shim.sock'
 MARK = 'KUBELING_CONTAINER'
 """Environment variable that tells to which container a process belongs, wherever it ends up in the process tree."""
+CONTROLLER_LIST = '.cgroups'
+"""The file among a container's limit files that replaces /proc/cgroups."""
 TERM_GRACE_S = 5.0
 """The containers' grace period when the shim itself gets SIGTERM."""
 NODE_ROOT_FD = 200

@@ -26,7 +26,7 @@ AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 _MNT_DETACH = 2
 _SOL_SOCKET = 1
-_FS_CLOEXEC, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 1, 6
+_FS_CLOEXEC, _FSCONFIG_SET_FLAG, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 0, 1, 6
 _SECCOMP_SET_MODE_FILTER, _SECCOMP_SPEC_ALLOW, _SECCOMP_NEW_LISTENER = 1, 4, 8
 _SIGCHLD = int(signal.SIGCHLD)
 
@@ -124,11 +124,14 @@ def copy_tree(path: str) -> int:
     )
 
 
-def new_tree(kind: str, flags: int) -> int:
-    """A descriptor of a new, detached file system. Raises OSError."""
+def new_tree(kind: str, flags: int, options: str = '') -> int:
+    """A descriptor of a new, detached file system. options: as for mount(2). Raises OSError."""
     context = _done(_syscall(NUMBERS['fsopen'], kind.encode(), _FS_CLOEXEC), kind)
     try:
-        _done(_syscall(NUMBERS['fsconfig'], context, _FSCONFIG_SET_STRING, b'source', kind.encode(), 0), kind)
+        for option in filter(None, f'source={kind},{options}'.encode().split(b',')):
+            key, _, value = option.partition(b'=')
+            command = _FSCONFIG_SET_STRING if value else _FSCONFIG_SET_FLAG
+            _done(_syscall(NUMBERS['fsconfig'], context, command, key, value or None, 0), kind)
         _done(_syscall(NUMBERS['fsconfig'], context, _FSCONFIG_CMD_CREATE, None, None, 0), kind)
         return _done(_syscall(NUMBERS['fsmount'], context, _FS_CLOEXEC, flags), kind)
     finally:

@@ -17,7 +17,7 @@ import stat
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from knode.runtime.shim import kernel
+from knode.runtime.shim import cgroup_view, kernel
 from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC, MS_SLAVE
 
 UNDER = '.host'
@@ -66,14 +66,19 @@ def is_key(path: str) -> bool:
     return os.access(path, os.F_OK) and os.path.islink(path) and '..data' in os.readlink(path).split('/')
 
 
-def mount_all(mounts: Sequence[Mapping[str, Any]], staging: str, *, read_only_root: bool, own_proc: bool) -> None:
+def mount_all(
+    mounts: Sequence[Mapping[str, Any]], staging: str, *, read_only_root: bool, own_proc: bool,
+    groups: Mapping[str, Any] | None = None,
+) -> None:  # fmt: skip
     """Enter a new mount namespace and put every mount in its place. Only for a child that will exec. Raises OSError.
 
     mounts:    each a `knode.runtime.driver.Mount` as JSON.
     staging:   a directory that becomes the root where a mount path is right below it; made when it is missing.
     own_proc:  /proc shows the PID namespace of the caller, not the machine's.
+    groups:    the view of control groups, for a container with limits.
     """
-    trees = separate(mounts)
+    trees = separate(mounts, kernel.CLONE_NEWCGROUP if groups else 0)
+    cgroup_view.show(groups)
     if own_proc:
         kernel.mount('proc', '/proc', 'proc', MS_NOSUID | MS_NODEV | MS_NOEXEC)
     covers: set[int] = set()

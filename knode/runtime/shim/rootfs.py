@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from knode.runtime.shim import kernel, mounts
+from knode.runtime.shim import cgroup_view, kernel, mounts
 from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY, MS_REC
 from knode.runtime.shim.mounts import DEVICES, MountError
 
@@ -31,7 +31,6 @@ MASKED = tuple(filter(os.path.exists, (
     '/sys/devices/virtual/powercap',
 )))  # fmt: skip
 READ_ONLY = tuple(filter(os.path.exists, ('/proc/bus', '/proc/fs', '/proc/irq', '/proc/sys', '/proc/sysrq-trigger')))
-CGROUPS = '/sys/fs/cgroup'
 CONSOLE = '/dev/console'
 
 
@@ -48,25 +47,28 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     sources = list(zip(spec['mounts'], mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP), strict=True))
     _mount_overlay(root, 0 if privileged else MS_NODEV)
     proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
-    system, groups = _sysfs(writable=privileged), list(_control_groups(spec['cgroups']))
+    view = spec.get('cgroup_view')
+    system = [*_sysfs(writable=privileged, own_groups=bool(view)), *cgroup_view.trees(view, spec['env'])]
+    in_proc = list(cgroup_view.controller_list(view))
     devices = list(_devices(tty=tty, privileged=privileged))
     volumes = [_volume(m, tree, privileged=privileged) for m, tree in sources]
 
     sys.meta_path.clear()  # from here on an import would run the image's code with the shim's rights
     _pivot(root['upper'])
     _make_dev(devices)
-    _attach(Tree(system, '/sys'))
-    if groups:
-        kernel.mount('tmpfs', CGROUPS, 'tmpfs', INERT, 'mode=755,size=4k')
+    for fd, target in system:
+        kernel.attach_tree(fd, target)
     if spec['read_only_root']:
         _keep_writable(root['volumes'])
-    for tree in (*groups, *sorted(volumes, key=lambda v: len(v.target))):
+    for tree in sorted(volumes, key=lambda v: len(v.target)):
         _attach(tree)
     _make_directory(spec['cwd'])
     for mount, source in sources:
         if mounts.is_sealed_last(mount):
             kernel.restrict(source, MS_RDONLY, recursive=False)
     kernel.attach_tree(proc, '/proc')  # last, because its magic links lead to whatever a process has open
+    for fd, target in in_proc:
+        kernel.attach_tree(fd, target)
     if not privileged:
         _mask()
     if spec['read_only_root']:
@@ -77,20 +79,13 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
             os.dup2(console, stream)
 
 
-def _sysfs(*, writable: bool) -> int:
+def _sysfs(*, writable: bool, own_groups: bool) -> list[tuple[int, str]]:
     try:
-        return kernel.new_tree('sysfs', INERT if writable else INERT | MS_RDONLY)
+        return [(kernel.new_tree('sysfs', INERT if writable else INERT | MS_RDONLY), '/sys')]
     except PermissionError:  # only the owner of the network namespace may mount one
-        return kernel.restrict(kernel.copy_tree('/sys'), MS_RDONLY, recursive=True)
-
-
-def _control_groups(entries: Sequence[str]) -> Iterator[Tree]:
-    """Mount the container's groups as the roots of the hierarchies, where the JVM and Go read their limits."""
-    for group in map(os.path.dirname, entries):
-        top = group
-        while not os.path.ismount(top):
-            top = os.path.dirname(top)
-        yield Tree(kernel.restrict(kernel.copy_tree(group), MS_RDONLY, recursive=False), top)
+        if own_groups:
+            return list(cgroup_view.sysfs_without_groups())
+        return [(kernel.restrict(kernel.copy_tree('/sys'), MS_RDONLY, recursive=True), '/sys')]
 
 
 def _devices(*, tty: bool, privileged: bool) -> Iterator[Tree]:

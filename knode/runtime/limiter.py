@@ -1,0 +1,58 @@
+"""The limits of the process driver's containers: control groups enforce them, and plain files state the rest."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import astuple, replace
+from typing import Any
+
+from knode.runtime import limit_files, usage
+from knode.runtime.cgroups import Cgroups
+from knode.runtime.driver import ContainerSpec, Handle, Limits, Record, Stats
+from knode.runtime.facts import Facts
+
+
+class Limiter:
+    def __init__(self, groups: Cgroups) -> None:
+        self.groups = groups
+
+    def prepare(self, handle: Handle, spec: ContainerSpec, *, own_mounts: bool) -> tuple[Facts, dict[str, Any]]:
+        """Make a container's groups and files. Returns its facts, and the fields that its start request gets."""
+        groups, entries = self.groups, list[str]()
+        if (not groups.automatic or (spec.root and spec.limits != Limits())) and groups.admits(handle.pid):
+            entries = groups.make(handle.uid, spec.id, spec.limits)
+        view = {}
+        if own_mounts and (spec.root or spec.limits.memory_bytes or spec.limits.cpu_milli):
+            view = limit_files.view(_directory(handle, spec.name), spec.limits, groups.enforced(entries))
+        facts = replace(
+            spec.facts, cgroups=tuple(entries), limit_files=bool(view.get('files')),
+            limits=astuple(spec.limits) if entries or view else (),
+        )  # fmt: skip
+        return facts, {'cgroups': entries, 'cgroup_view': view}
+
+    def resize(self, handle: Handle, record: Record, limits: Limits) -> dict[str, Any]:
+        """Change a running container's limits, and return the changes of its facts. Raises OSError."""
+        self.groups.limit(record.facts.cgroups, limits)
+        if record.facts.limit_files:
+            limit_files.resize(_directory(handle, record.name), limits)
+        return {'limits': astuple(limits)} if record.facts.limits else {}
+
+    def restore(self, handle: Handle, records: Iterable[Record]) -> None:
+        """Set the limits of running containers again. A unit that restarts turns its controllers off."""
+        for record in records:
+            if record.running and record.facts.limits and self.groups.enforced(record.facts.cgroups):
+                self.groups.make(handle.uid, record.id, Limits(*record.facts.limits))
+
+    def measure(self, handle: Handle, running: Mapping[str, Record]) -> dict[str, Stats]:
+        """The usage of these containers by id, which is also written to their plain files. Blocks."""
+        found = {i: stats for i, r in running.items() if (stats := self.groups.stats(r.facts.cgroups))}
+        if others := {i: r for i, r in running.items() if i not in found}:
+            found |= usage.by_container(handle.pid, others)
+        for i, record in running.items():
+            if record.facts.limit_files:
+                limit_files.count(_directory(handle, record.name), Limits(*record.facts.limits), found[i])
+        return found
+
+
+def _directory(handle: Handle, container: str) -> str:
+    return f'{handle.directory}/limits/{container}'
