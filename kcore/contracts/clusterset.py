@@ -44,7 +44,7 @@ class Agent:
 
     def __post_init__(self) -> None:
         pods = IPv4Network(self.pods)
-        if not pods.is_loopback or pods.prefixlen < 16 or not 0 < self.port < 65536:
+        if not (pods.is_loopback or pods.is_private) or pods.prefixlen < 16 or not 0 < self.port < 65536:
             raise ValueError(f'node {self.node} has no carrier for {pods}')
         IPv4Address(self.address)
 

@@ -10,6 +10,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing, suppress
+from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
 import structlog
@@ -24,7 +25,7 @@ from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.process import Ready, Run
-from kcore.tasks import first, start, start_detached, start_essential, start_restarting, stop
+from kcore.tasks import BadSetting, first, start, start_detached, start_essential, start_restarting, stop
 from knode.agent.handover import Handover
 from knode.agent.network import ServiceNetwork
 from knode.agent.platform import Platform
@@ -36,6 +37,7 @@ from knode.localvolumes.keeper import VolumeKeeper
 from knode.logs.directory import LogDirectory
 from knode.logs.store.service import LogService
 from knode.network.netns.networks import PodNetworks
+from knode.network.netns.node import Private
 from knode.network.proxy.listeners import Listeners
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
@@ -111,11 +113,14 @@ async def serve(
     await Agent(config, env, client, metrics or KubeletMetrics(), handover).serve(ready)
 
 
-def _pod_networks(config: NodeConfig, env: Env, client: Client) -> PodNetworks | None:
+def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPool) -> PodNetworks | None:
     """The pod networks, shared by a machine's agents with the same API servers; None without a proxy to lead out."""
     if config.proxy_mode == 'none':
         return None
-    return PodNetworks(env, short_hash(min(client.config.servers)), userns.available())
+    private = None
+    if pool.private is not None:
+        private = Private(config.name, lambda: pool.node, pool.private, IPv4Network(config.service_cidr))
+    return PodNetworks(env, short_hash(min(client.config.servers)), userns.available(), private)
 
 
 def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
@@ -157,10 +162,10 @@ class Agent:
             emit('Warning', reason, text)
 
         self._warn = warn
-        networks = _pod_networks(config, env, client)
+        pool = AddressPool(IPv4Network(config.cluster_cidr) if config.pod_network == 'private' else None)
+        networks = _pod_networks(config, env, client, pool)
         platform = platform or _this_machine(config, env, networks)
         self._drivers, self._images = drivers, images = platform.drivers, platform.images
-        pool = AddressPool()
         self._keeper = keeper = NodeKeeper(
             config, client, env, pool, emit=emit, details=lambda: {'images': images.listed(), **features(drivers)},
             machine=platform.machine,
@@ -196,6 +201,7 @@ class Agent:
             metrics=metrics, sync_frequency_s=config.sync_frequency_s, pod_pids=config.pod_pids_limit,
             memory=Memory.open(config.memory_dir, config.data_dir), cluster_dns=cluster_dns, name_server=name_server,
             pod_dns=config.cluster_dns, pod_network=config.pod_network, store=self._volumes.store,
+            node_network=networks.node if networks else None,
             logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
             log_directory=platform.log_directory, node_root=platform.node_root,
         )  # fmt: skip
@@ -203,7 +209,7 @@ class Agent:
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict
         )
         stats = StatsHandlers(config, env, workers, collector, host)
-        self._server = NodeServer(config, env, workers, stats, Access(config, env, client))
+        self._server = NodeServer(config, env, workers, stats, Access(config, env, client), node=host.node_network)
 
     async def serve(self, ready: Callable[[], None]) -> None:
         try:
@@ -222,6 +228,8 @@ class Agent:
         try:
             for driver in self._drivers.values():
                 await driver.prepare()
+            if config.pod_network == 'private' and (why := self._drivers[DEFAULT].capabilities.refusals.get('network')):
+                raise BadSetting(f'--pod-network private needs network namespaces and packet rules, but {why}')
             await self._images.prepare(self._drivers[DEFAULT].capabilities.refusals.get('images', ''))
             rows = table(self._drivers[DEFAULT].capabilities, self._images.refusal, self._env.disk)
             keeper.annotations[CAPABILITIES] = encoded(rows)

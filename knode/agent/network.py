@@ -20,6 +20,7 @@ from kcore.config import split_address
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
+from kcore.contracts.private import Published
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, NETWORKPOLICIES, NODES
@@ -91,7 +92,8 @@ class ServiceNetwork:
     ) -> None:  # fmt: skip
         """networks: the pods' own networks; None if no pod has one."""
         self._networks, self._listeners = networks, listeners
-        self._config, self._env, self._keeper = config, env, keeper
+        self._config, self._env, self._keeper, self._pool = config, env, keeper, pool
+        self._published = tuple(map(Published.parse, config.publish))
         self._known = known = Known(client, config.data_dir, restores=not listeners.shared)
         indexers = {SERVICE_INDEX: service_of, NAMED_INDEX: named_addresses}
         slices = Informer(client, ENDPOINTSLICES, transform=strip_managed_fields)
@@ -111,7 +113,8 @@ class ServiceNetwork:
                 config, env, client, keeper=keeper, pool=pool, pods=known_pods, slices=self._slices, networks=networks,
                 services=services, nodes=known.mirror(nodes), warn=warn,
             )  # fmt: skip
-            side.found = mesh.offers.set
+            if networks.node is None:
+                side.found = mesh.offers.set
             self._links.append(mesh)
             self._tasks['watch nodes'] = nodes.run
         if config.tls_cert and client.config.client_cert and (port := split_address(config.listen)[1]):
@@ -169,7 +172,7 @@ class ServiceNetwork:
             'network policies': enforcer.run,
             'unenforced policies': Unenforced(client, self._events, workers, policies=policies, pods=pods).run,
         }
-        return PodSide(self._env, self._networks, enforcer.covered, named, enforcer.allows)
+        return PodSide(self._env, self._networks, enforcer.covered, named, enforcer.allows, publish=self._published)
 
     def tasks(self) -> Tasks:
         """The tasks that talk to the API. They end at a hand-over, while the servers go on with what they know."""
@@ -213,6 +216,8 @@ class ServiceNetwork:
         address = self._config.cluster_dns
         if not address:
             return '', ''
+        if self._pool.private:  # every pod has a network with a route to it
+            return address, f'{address}:{PORT}'
         try:
             may_listen((address, PORT))
         except OSError as e:
@@ -224,4 +229,8 @@ class ServiceNetwork:
         zone = labels_of(self._keeper.known_node() or {}).get(ZONE_LABEL, '')
         balancer = split_address(self._config.api_balancer) if self._config.api_balancer else None
         servers = self._mesh.servers if self._mesh else ()
-        return Facts(self._config.name, self._keeper.address, zone, balancer, servers, self._reserved)
+        read_only = [split_address(text)[1] for text in (self._config.read_only_listen,) if text]
+        return Facts(
+            self._config.name, self._keeper.address, zone, balancer, servers, self._reserved, private=self._pool.node,
+            agent_ports=(self._keeper.port, *read_only), published=self._published,
+        )  # fmt: skip

@@ -1,4 +1,4 @@
-"""Loopback addresses of this node's pods, out of its podCIDR. The checkpoint keeps the result."""
+"""Addresses of this node's pods, out of its podCIDR. The checkpoint keeps the result."""
 
 from __future__ import annotations
 
@@ -15,7 +15,11 @@ class AddressPool:
     Each pod keeps its address until it is released, and reuse is as late as possible.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, private: ipaddress.IPv4Network | None = None) -> None:
+        """private: the range of all pods, if the node has a network of its own."""
+        self.private = private
+        self.node = ''
+        """The address of the node's own network: the first of its podCIDR, if that lies in `private`."""
         self._network: ipaddress.IPv4Network | None = None
         self._by_uid: dict[str, str] = {}
         self._taken: set[str] = set()
@@ -25,7 +29,7 @@ class AddressPool:
         self._known = asyncio.Event()
 
     def __contains__(self, address: str) -> bool:
-        return address in self._taken
+        return self.has(address)
 
     @property
     def cidr(self) -> str:
@@ -36,11 +40,21 @@ class AddressPool:
         """Length of the podCIDR; 0 while there is none."""
         return self._network.prefixlen if self._network else 0
 
+    @property
+    def trouble(self) -> str:
+        """Why pods get no addresses; empty if they do."""
+        if self._network is None:
+            return 'the node has no podCIDR yet'
+        if self.private and not self.node:
+            return f"the node's podCIDR {self._network} is not in --cluster-cidr {self.private}"
+        return ''
+
     def set_cidr(self, cidr: str) -> None:
         """Set the podCIDR. Addresses that are already assigned stay. Raises ValueError."""
         network = ipaddress.IPv4Network(cidr)
         if network != self._network:
             self._network, self._next = network, 0
+            self.node = str(network[1]) if self.private and network.subnet_of(self.private) else ''
         self._known.set()
 
     async def assigned(self) -> str:
@@ -49,8 +63,8 @@ class AddressPool:
         return self.cidr
 
     def has(self, address: str) -> bool:
-        """Whether a pod of this node has the address."""
-        return address in self._taken
+        """Whether a pod of this node, or its own network, has the address."""
+        return address in self._taken or (bool(address) and address == self.node)
 
     def adopt(self, uid: str, address: str) -> None:
         """Record an address that a previous agent assigned."""
@@ -70,8 +84,8 @@ class AddressPool:
         """
         if uid in self._by_uid:
             return self._by_uid[uid]
-        if self._network is None:
-            raise NoAddress('the node has no podCIDR yet')
+        if self._network is None or self.trouble:
+            raise NoAddress(self.trouble)
         # .0 names the network, .1 is the node's own place in it and the last one is broadcast.
         first, count = int(self._network.network_address) + 2, self._network.num_addresses - 3
         recorded, others = self._reserved.pop(uid, ''), set(self._reserved.values())

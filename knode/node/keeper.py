@@ -21,6 +21,7 @@ from kclient.informer import Informer
 from kcore import routine
 from kcore.backoff import Backoff
 from kcore.contracts.machines import taint_of
+from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.env import Env
 from kcore.meta import quantity
 from kcore.meta.gvk import LEASES, NODES
@@ -66,6 +67,7 @@ class NodeKeeper:
         self.port = 0
         self.annotations: dict[str, str | None] = {'volumes.kubernetes.io/controller-managed-attach-detach': 'true'}
         """The annotations that the agent keeps on its Node. A value of None removes one."""
+        self.annotations[MACHINE_ANNOTATION] = self.address if pool.private else None
         self._own_labels: dict[str, str] = {}
         self.informer = Informer(client, NODES, field_selector=f'metadata.name={config.name}')
         self.informer.on_change(self._on_node)
@@ -212,9 +214,10 @@ class NodeKeeper:
 
     def _status(self, before: Obj) -> dict[str, Any]:
         """The node's new status, given the API's. Extended resources stay allocatable while its capacity lists them."""
-        status = node_status(self._machine, self.address, self.port) | self._details()
+        own = self._pool.node if self._pool.private else None
+        status = node_status(self._machine, self.address, self.port, own) | self._details()
         status['allocatable'] |= dict.fromkeys(extended(before.get('allocatable'))) | extended(before.get('capacity'))
-        ready = '' if self._pool.cidr else 'container runtime network not ready: the node has no podCIDR yet'
+        ready = self._pool.trouble and f'container runtime network not ready: {self._pool.trouble}'
         if self._closing:
             ready = SHUTTING_DOWN
         status['conditions'] = conditions(self._pressure, ready, before.get('conditions') or [], self._env.clock.wall())

@@ -86,12 +86,17 @@ def extended(listed: Mapping[str, str] | None) -> dict[str, str]:
     return {name: amount for name, amount in (listed or {}).items() if is_extended(name)}
 
 
-def node_status(machine: Machine, address: str, port: int) -> dict[str, Any]:
-    """The status fields that describe the machine and the agent's address."""
+def node_status(machine: Machine, address: str, port: int, own: str | None = None) -> dict[str, Any]:
+    """The status fields that describe the machine and the agent's address.
+
+    own: the address of the node's own network; empty while it is unknown, and None if the node has no such network.
+    """
+    addresses = {'InternalIP': address} if own is None else {'InternalIP': own, 'ExternalIP': address}
+    addresses['Hostname'] = machine.hostname
     return {
         'capacity': resources(machine),
         'allocatable': resources(machine),
-        'addresses': [{'type': 'InternalIP', 'address': address}, {'type': 'Hostname', 'address': machine.hostname}],
+        'addresses': [{'type': kind, 'address': value} for kind, value in addresses.items() if value],
         'daemonEndpoints': {'kubeletEndpoint': {'Port': port}},
         'nodeInfo': {
             'architecture': machine.architecture,

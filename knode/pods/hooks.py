@@ -11,6 +11,7 @@ from typing import Literal
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from knode.network.netns.node import NodeNetwork
 from knode.node.errors import NodeError, ShimError
 from knode.pods.execute import capture
 from knode.pods.probes.checks import http_get, port_number
@@ -26,8 +27,9 @@ class HookFailed(NodeError):
 
 
 async def run_hook(
-    env: Env, state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop']
-) -> None:
+    env: Env, state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop'],
+    *, node: NodeNetwork | None = None,
+) -> None:  # fmt: skip
     """Run a container's postStart or preStop hook. Raises HookFailed."""
     hook = (container.get('lifecycle') or {}).get(which) or {}
     if state.driver.capabilities.simulated and 'sleep' not in hook:
@@ -41,7 +43,7 @@ async def run_hook(
             get = hook['httpGet']
             port = port_number(container, get['port'])
             ok, text = await http_get(
-                toward(state, env), get, get.get('host') or state.address, port, HTTP_HOOK_TIMEOUT_S
+                toward(state, env, node), get, get.get('host') or state.address, port, HTTP_HOOK_TIMEOUT_S
             )
             if not ok:
                 raise HookFailed(f'HTTP lifecycle hook ({get.get("path") or ""}) {where} - error: {text}')

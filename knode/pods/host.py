@@ -17,6 +17,7 @@ from knode.images.store import ImageStore
 from knode.localvolumes.store import Store
 from knode.logs.directory import LogDirectory
 from knode.logs.store.collector import LogCollector
+from knode.network.netns.node import NodeNetwork
 from knode.node.addresses import AddressPool
 from knode.node.errors import ShimError
 from knode.pods.checkpoint import Checkpoints
@@ -67,7 +68,8 @@ class Host:
 
     env: Env
     node_name: str
-    host_ip: str
+    machine_ip: str
+    """The node's address on the machine's network."""
     drivers: Mapping[str, RuntimeDriver]
     addresses: AddressPool
     checkpoints: Checkpoints
@@ -90,6 +92,7 @@ class Host:
     pod_dns: str = ''
     """The name server's address for pods with their own network, where port 53 needs no privilege."""
     pod_network: Network = 'auto'
+    node_network: NodeNetwork | None = None
     machine_programs: MachinePrograms = 'allow'
     name_server: str = ''
     """HOST:PORT of a name server of the cluster, for pods whose resolv.conf cannot name it; empty: there is none."""
@@ -120,6 +123,11 @@ class Host:
         if driver is None:
             raise ShimError(f'failed to get sandbox runtime: no runtime for "{found["handler"]}" is configured')
         return driver
+
+    @property
+    def host_ip(self) -> str:
+        """The node's InternalIP. A private node has none before its podCIDR."""
+        return self.addresses.node if self.addresses.private else self.machine_ip
 
     @property
     def default_driver(self) -> RuntimeDriver:

@@ -28,10 +28,17 @@ def _has_host_program(pod: Obj) -> bool:
 
 
 def wants_own_network(pod: Obj, default: Network) -> bool:
-    """Whether the pod is to have its own network namespace. Raises ShimError for a wrong annotation."""
+    """Whether the pod is to leave the machine's network. Raises ShimError for a wrong annotation.
+
+    On a private node every pod does, and `hostNetwork` means the node's namespace.
+    """
     wanted = (pod['metadata'].get('annotations') or {}).get(NETWORK, 'own' if default == 'private' else default)
     if wanted not in {'auto', 'own', 'host'}:
         raise ShimError(f'annotation {NETWORK} must be "own", "host" or "auto", not "{wanted}"')
+    if default == 'private':
+        if wanted == 'host':
+            raise ShimError(f"with --pod-network private no pod gets the machine's network: remove {NETWORK}=host")
+        return True
     return not pod['spec'].get('hostNetwork') and (not _has_host_program(pod) if wanted == 'auto' else wanted == 'own')
 
 

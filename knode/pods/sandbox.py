@@ -44,6 +44,8 @@ class Sandboxes:
         host, state = self._host, self._state
         spec = state.pod['spec']
         address = host.host_ip if spec.get('hostNetwork') else host.addresses.take(state.uid)
+        if not address:
+            raise NoAddress(host.addresses.trouble)
         start_time = state.checkpoint.start_time or format_time(host.env.clock.wall())
         state.checkpoint = replace(state.checkpoint, address=address, start_time=start_time)
         # No checkpoint yet: the next agent kills the shim of a pod directory without one.
@@ -81,7 +83,7 @@ class Sandboxes:
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
         return Sandbox(
             state.uid, meta['namespace'], meta['name'], str(state.paths.root), meta.get('annotations') or {},
-            memory, hostname=etc.hostname(pod), host_pids=bool(pod['spec'].get('hostPID')),
+            memory, hostname=etc.hostname(pod, own_network=own_network), host_pids=bool(pod['spec'].get('hostPID')),
             host_ipc=not isolation.wants_own_ipc(pod), address=state.address,
             own_network=own_network and can.isolates_network, sysctls=isolation.sysctls(pod),
             shared=sharing.shared(self._host, state), node_root=sharing.node_namespace(self._host, state),

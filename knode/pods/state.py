@@ -72,8 +72,8 @@ class PodState:
 
     @property
     def shares_network(self) -> bool:
-        """Whether the pod's sandbox is open and uses the machine's network."""
-        return self.handle is not None and not self.handle.own_network
+        """Whether the pod's sandbox is open and uses the network of the machine or of its node."""
+        return self.handle is not None and (not self.handle.own_network or bool(self.pod['spec'].get('hostNetwork')))
 
     @property
     def confined(self) -> bool:

@@ -25,6 +25,7 @@ from kcore.network.serving import serving
 from kcore.network.tls import Identity
 from knode.logs.live.container import read_log
 from knode.logs.live.records import LogOptions
+from knode.network.netns.node import NodeNetwork
 from knode.node.config import NodeConfig
 from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
 from knode.pods.model import containers_of
@@ -44,6 +45,7 @@ STREAM_PATHS = (
     '/attach/{namespace}/{pod}/{container}',
     '/portForward/{namespace}/{pod}',
     '/connect/{namespace}/{pod}/{scheme}/{port}',
+    '/connect/{address}/{scheme}/{port}',
 )
 SHUTDOWN_S = 0.1
 """How long open requests may delay the end of the agent. Streams never end by themselves."""
@@ -54,7 +56,11 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class NodeServer:
-    def __init__(self, config: NodeConfig, env: Env, workers: Workers, stats: StatsHandlers, access: Access) -> None:
+    def __init__(
+        self, config: NodeConfig, env: Env, workers: Workers, stats: StatsHandlers, access: Access,
+        *, node: NodeNetwork | None = None,
+    ) -> None:  # fmt: skip
+        self._node = node
         self._config, self._env, self._workers, self._stats, self._access = config, env, workers, stats, access
         self._traffic = Traffic(env.clock, stats.registry)
         self._servers = contextlib.AsyncExitStack()
@@ -95,7 +101,7 @@ class NodeServer:
     async def _stream(self, request: web.Request) -> web.StreamResponse:
         from knode.server.streams.handlers import StreamHandlers  # noqa: PLC0415 — most agents never serve a stream
 
-        return await StreamHandlers(self._workers).serve(request)
+        return await StreamHandlers(self._workers, self._node).serve(request)
 
     def _reading(self, app: web.Application) -> web.Application:
         """Add the routes that the read-only port has, too."""

@@ -9,7 +9,7 @@ import pytest
 
 from kcore.meta.gvk import EVENTS
 from tests.conformance.pods import WITHIN_S, World, condition, open_world
-from tests.e2e.conftest import LocalCluster, port_bases  # noqa: F401 — fixture
+from tests.e2e.conftest import MODE, PRIVATE, LocalCluster, port_bases  # noqa: F401 — fixture
 
 ORDINARY = ('unshare', '--map-user=4242', '--map-group=4242')
 """A user without any capability or subordinate id who can still read this checkout and its interpreter."""
@@ -24,14 +24,35 @@ def user(request):
     return request.param
 
 
-@pytest.fixture(scope='package')
-def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
-    made = LocalCluster(tmp_path_factory.mktemp(user) / 'cluster', next(port_bases))
+def _cluster(user, folder, port_base, *flags):
+    made = LocalCluster(folder / 'cluster', port_base)
     made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
     made.settings['KNODE_STATS_PERIOD_S'] = '1'
-    made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry').stderr
+    made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry', *flags).stderr
+    made.is_private = 'private' in flags
     yield made
     made.down()
+
+
+@pytest.fixture(scope='package')
+def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
+    yield from _cluster(user, tmp_path_factory.mktemp(user), next(port_bases), *MODE)
+
+
+@pytest.fixture(scope='package')
+def private_machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
+    """A cluster in the private mode. Its nodes have the machine's folder `shared` at two paths.
+
+    `published` maps ports of its nodes to those of localhost.
+    """
+    base, folder = next(port_bases), tmp_path_factory.mktemp(f'private-{user}')
+    (shared := folder / 'shared').mkdir()
+    published = {80: base + 90, 9100: base + 91, 18090: base + 92, 30080: base + 93}
+    flags = [word for target, port in published.items() for word in ('--publish', f'{port}:{target}')]
+    flags += ['--mount', f'{shared}:/mnt/shared', '--mount', f'{shared}:/mnt/read-only:ro']
+    for made in _cluster(user, folder, base, *PRIVATE, *flags):
+        made.published = published
+        yield made
 
 
 class Pods(World):
@@ -85,19 +106,6 @@ class Pods(World):
 async def pods(machine, registry):
     async with open_world(machine) as world:
         yield Pods(world, machine, registry)
-
-
-@pytest.fixture(scope='package')
-def private_machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
-    """A cluster in the private mode. Its nodes have the machine's folder `shared` at two paths."""
-    made = LocalCluster(tmp_path_factory.mktemp(f'private-{user}') / 'cluster', next(port_bases))
-    made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
-    (shared := made.data.parent / 'shared').mkdir()
-    made.settings['KNODE_POD_NETWORK'] = 'private'
-    made.settings['KNODE_NODE_MOUNTS'] = f'{shared}:/mnt/shared,{shared}:/mnt/read-only:ro'
-    made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry').stderr
-    yield made
-    made.down()
 
 
 @pytest.fixture

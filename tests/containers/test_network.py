@@ -20,6 +20,7 @@ import pytest
 
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, PODS, SERVICES
+from knode.network.netns.router import GATEWAY
 from tests.conformance.pods import WITHIN_S, open_world
 from tests.containers import prober
 from tests.containers.conftest import Pods
@@ -285,7 +286,7 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
         assert f'{entry["ip"]}:20090' in x.kubectl('get', 'service', 'lb')
     doors = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, service['spec']['ports'][0]['nodePort'], 'TCP')]
     doors.append((node, 18090, 'TCP'))
-    local = model.ip['xa'].rpartition('.')[0] + '.1'
+    local = node if machine.is_private else GATEWAY
     everybody = {(*d, c): c or local for d in doors for c in (friend, stranger, '')}
     await model.sees(None, everybody | {(*doors[0], outsider): ''})
     await model.sees('xb', dict.fromkeys([*doors, (entry['ip'], 90)], model.ip['xb']))

@@ -35,6 +35,11 @@ def command_line(process: psutil.Process) -> str:
         return ''
 
 
+PRIVATE = ('--pod-network', 'private')
+MODE = PRIVATE if os.environ.get('KUBELING_TEST_PRIVATE') else ()
+"""The flags of the clusters whose tests hold in both modes: those of containers and of several machines."""
+
+
 class LocalCluster:
     """A data directory, its ports, and the commands that a person would type."""
 

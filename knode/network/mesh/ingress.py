@@ -2,11 +2,13 @@
 
 Any user can label a Service or choose a Gateway's port, and a program that listens on 0.0.0.0 answers at every
 ClusterIP. So the API objects are not enough: a socket must be bound to exactly that ClusterIP, as the proxy's are.
+In a private cluster the load balancer's loopback address takes the ClusterIP's place.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from ipaddress import IPv4Address
 
 import structlog
 
@@ -14,7 +16,7 @@ from kclient.informer import Store
 from kcore.meta.objects import Obj
 from knode.network.netns.listening import has_listener
 from knode.network.proxy.ingress import addresses
-from knode.network.proxy.model import Address, Frontend
+from knode.network.proxy.model import LOOPBACK, MACHINE, Address, Frontend, is_ipv4
 from knode.network.proxy.ports import Ports
 
 log = structlog.get_logger('knode.mesh')
@@ -25,7 +27,9 @@ INDEX = 'ingress-address'
 def proxy_addresses(service: Obj) -> Iterator[str]:
     """Index function of Services: the addresses at which the ingress proxy serves a Service."""
     for ip, _, served in addresses(service):
-        if ip == service['spec']['clusterIP']:
+        cluster_ip = service['spec']['clusterIP']
+        of_cluster = ip.startswith(LOOPBACK) and is_ipv4(ip) and IPv4Address(ip) not in MACHINE
+        if ip == cluster_ip or (of_cluster and not cluster_ip.startswith(LOOPBACK)):
             yield str(Frontend('TCP', ip, served))
 
 

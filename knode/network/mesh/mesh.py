@@ -23,7 +23,7 @@ from knode.network.mesh.inbound import Listener
 from knode.network.mesh.links import Links
 from knode.network.mesh.offers import Offers
 from knode.network.mesh.outbound import Dialler
-from knode.network.mesh.peers import CARRIER_OFFSET, Peer, Table, cluster_mode, peer_of
+from knode.network.mesh.peers import CARRIER_OFFSET, LOOPBACK, Peer, Table, cluster_mode, peer_of
 from knode.network.mesh.routes import Routes, interfaces
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.model import Frontend
@@ -50,6 +50,7 @@ class Mesh(Links):
         self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
         self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
         networks.meshed = True
+        self._carried = networks.node.pods if networks.node else LOOPBACK
         self._routes = Routes(keeper.address, networks, warn)
         self.offers = Offers()
         self.servers: tuple[str, ...] = ()
@@ -59,12 +60,13 @@ class Mesh(Links):
         services.store.add_indexer(ingress.INDEX, ingress.proxy_addresses)
         self._nodes = nodes
         self._nodes.on_change(self._on_node)
-        pods.on_change(partial(self._offer_declared, offers.of_pod))
-        slices.on_change(partial(self._offer_declared, partial(offers.of_slice, config.name)))
+        if networks.node is None:  # no machine listens at private addresses
+            pods.on_change(partial(self._offer_declared, offers.of_pod))
+            slices.on_change(partial(self._offer_declared, partial(offers.of_slice, config.name)))
         keeper.annotations[CARRIER_ANNOTATION] = '{}:{}'.format(*self._address)
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
-        if old is None or new is None or peer_of(old) != peer_of(new):
+        if old is None or new is None or peer_of(old, self._carried) != peer_of(new, self._carried):
             self._changed.set()
 
     def _offer_declared(self, ports: Callable[[Obj], Iterable[Frontend]], old: Obj | None, new: Obj | None) -> None:
@@ -74,7 +76,7 @@ class Mesh(Links):
 
     async def run(self, ports: Ports, work: Work) -> None:
         """Serve until cancelled. Raises OSError when the carrier's port is taken."""
-        if not IPv4Network(await self._pool.assigned()).is_loopback:  # the administrator routes such addresses
+        if not IPv4Network(await self._pool.assigned()).subnet_of(self._carried):  # the administrator routes others
             self.dialled.set()
             await asyncio.Event().wait()
         dialler = partial(Dialler, env=self._env, ports=ports, tls=self._client_tls, warn=self.warn)
@@ -106,7 +108,7 @@ class Mesh(Links):
         if request.server[0] in self._pool:
             return request
         found = self._nodes.store.get(node)
-        if found is None or (peer := peer_of(found)) is None:
+        if found is None or (peer := peer_of(found, self._carried)) is None:
             return None
         return request if IPv4Address(request.client) in peer.pods else replace(request, client=str(peer.pods[1]))
 
@@ -121,7 +123,7 @@ class Mesh(Links):
         return Table(IPv4Network(self._pool.cidr), self._peers(), {self._address[0], *interfaces()})
 
     def _peers(self) -> Iterable[Peer]:
-        return filter(None, map(peer_of, self._nodes.store.list()))
+        return filter(None, (peer_of(node, self._carried) for node in self._nodes.store.list()))
 
     def _client_tls(self) -> ssl.SSLContext | None:
         return self._client.config.ssl_context()

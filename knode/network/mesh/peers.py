@@ -9,13 +9,15 @@ from ipaddress import IPv4Address, IPv4Network
 
 from kcore.config import split_address
 from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION, ROLE_LABEL
-from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
+from kcore.contracts.private import machine_address
+from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
 
 CLUSTER_PREFIX = 16
 """A cluster has one /16 of pod addresses (`kctl.local.layout`)."""
 CARRIER_OFFSET = 1
 """The carrier's port is the kubelet's port plus this."""
 KERNEL_MODES = ('routes', 'vxlan')
+LOOPBACK = IPv4Network('127.0.0.0/8')
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,19 +37,20 @@ class Peer:
         return other is not None and replace(other, mode=self.mode, created=self.created, server=self.server) == self
 
 
-def peer_of(node: Obj) -> Peer | None:
-    """The `Peer` for a Node; None without a podCIDR in 127.0.0.0/8. The administrator routes other ranges."""
+def peer_of(node: Obj, carried: IPv4Network = LOOPBACK) -> Peer | None:
+    """The `Peer` for a Node; None without a podCIDR in `carried`. The administrator routes other ranges."""
     notes = annotations_of(node)
-    own = [a['address'] for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP']
     try:
         pods = IPv4Network(spec_of(node).get('podCIDR') or '')
-        host, port = split_address(notes[CARRIER_ANNOTATION]) if CARRIER_ANNOTATION in notes else (own[0], 0)
+        host, port = (
+            split_address(notes[CARRIER_ANNOTATION]) if CARRIER_ANNOTATION in notes else (machine_address(node), 0)
+        )
         address = str(IPv4Address(host))
-    except (ValueError, IndexError):
+    except ValueError:
         return None
     mode, created = notes.get(NETWORK_ANNOTATION, ''), node['metadata'].get('creationTimestamp', '')
     server = ROLE_LABEL in labels_of(node)
-    return Peer(name_of(node), pods, address, port, mode, created, server=server) if pods.is_loopback else None
+    return Peer(name_of(node), pods, address, port, mode, created, server=server) if pods.subnet_of(carried) else None
 
 
 def cluster_mode(peers: Iterable[Peer]) -> str:
@@ -79,7 +82,7 @@ class Table(Owners):
         """here: the addresses of this machine."""
         self.own, self.shares_machine = own, False
         remote: dict[str, Peer] = {}
-        owners: dict[IPv4Network, str | None] = {cluster_range(own): ''}
+        owners: dict[IPv4Network, str | None] = {cluster_range(own): ''} if own.is_loopback else {}
         servers: set[str] = set()
         for peer in peers:
             if peer.server:

@@ -116,6 +116,13 @@ class HolderClient:
                 log.warning('holder of pod networks did not answer', err=str(e))
         raise NetworkError('the holder of pod networks ends again and again')
 
+    async def sockets(
+        self, family: int, kind: int, protocol: int = 0, *, count: int = 1, inside: int | None = None
+    ) -> list[int]:
+        """Non-blocking sockets of the router's namespace, or of the namespace `inside`. Raises NetworkError."""
+        namespace, kind = [] if inside is None else [inside], kind | socket.SOCK_NONBLOCK
+        return await self.ask('sockets', namespace, family=family, kind=kind, protocol=protocol, count=count)
+
     async def connected(self) -> Connection:
         """The connection to the holder, opened again if it has ended. Raises NetworkError."""
         async with self._changing:
@@ -167,7 +174,8 @@ class HolderClient:
             with theirs:
                 process = await self._env.processes.spawn(
                     [sys.executable, '-I', '-S', str(PROGRAM), *arguments, f'ids={self._ids}'],
-                    stdin=theirs.fileno(), env={}, new_session=True, pass_fds=kept.descriptors if kept else (),
+                    stdin=theirs.fileno(), env={'PATH': os.environ.get('PATH', os.defpath)},  # for `newuidmap`
+                    new_session=True, pass_fds=kept.descriptors if kept else (),
                 )  # fmt: skip
             await process.wait()
         except BaseException:

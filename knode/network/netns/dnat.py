@@ -49,6 +49,7 @@ class Dnat:
             self._netlink, nft.table(table), nft.no_table(table), nft.table(table), nft.destination_map(table, MAP),
             nft.base_chain(table, 'services', nft.Hook.PREROUTING, PRIORITY, 'nat'),
             nft.rule(table, 'services', *dispatch),
+            nft.chain(table, 'trial'), nft.rule(table, 'trial', nft.one_in(2)),  # a kernel without it refuses now
         )  # fmt: skip
 
     def update(self, routes: Mapping[Address, Route]) -> None:

@@ -17,6 +17,7 @@ from ipaddress import IPv4Network
 from itertools import count
 
 from knode.network.netns import aliases, nft
+from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
 from knode.network.netns.permits import PROTOCOLS, Isolated, Permits, Ranges
@@ -34,9 +35,12 @@ _PORT = nft.payload(nft.Header.TRANSPORT, 2, 2, nft.SECOND_WORD)
 
 
 class Firewall:
-    def __init__(self, sock: socket.socket, pods: IPv4Network, cluster_dns: str) -> None:
+    def __init__(
+        self, sock: socket.socket, pods: IPv4Network, cluster_dns: str, features: Features | None = None
+    ) -> None:
         """sock: a NETLINK_NETFILTER socket in the router's namespace. Raises OSError."""
         self._netlink, self._pods, self._dns = Netlink(sock), pods, cluster_dns
+        self._features = features or Features()
         prefix = f'policy-{pods.network_address}-'
         self.inherited = [name for name in nft.tables(self._netlink) if name.startswith(prefix)]
         """Tables of the node's previous agents. The first update replaces them."""
@@ -75,13 +79,17 @@ class Firewall:
         yield from (nft.table(table), nft.range_set(table, SET), nft.chain(table, INGRESS), nft.chain(table, EGRESS))
         yield nft.base_chain(table, 'to-pods', nft.Hook.POSTROUTING, INGRESS_PRIORITY)
         yield nft.base_chain(table, 'from-pods', nft.Hook.PREROUTING, EGRESS_PRIORITY)
-        to_pods = [nft.established() + accept, nft.source_in(IPv4Network(self._pods[1])) + accept, nft.goto(INGRESS)]
+        node, to_socket = [str(self._pods[1]), aliases.alias_of(aliases.API_CLIENT)], self._features.to_socket()
+        if not self._pods.is_loopback:
+            node.append(aliases.alias_of(node[0]))
+        to_pods = [nft.established() + accept, *(nft.source_in(IPv4Network(ip)) + accept for ip in node)]
+        to_pods.append(nft.goto(INGRESS))
         from_pods = [
             nft.established() + accept,
             # Servers with a socket in the router get their packets without the outlet.
             *([nft.DESTINATION + nft.equal(socket.inet_aton(self._dns)) + nft.goto(EGRESS)] if self._dns else []),
-            nft.protocol(socket.IPPROTO_TCP) + nft.to_socket() + nft.by_link(LOOPBACK, no=True) + nft.goto(EGRESS),
-            nft.to_local() + accept,
+            nft.protocol(socket.IPPROTO_TCP) + to_socket + nft.by_link(LOOPBACK, no=True) + nft.goto(EGRESS),
+            self._features.to_local() + accept,
             nft.goto(EGRESS),
         ]
         yield from (nft.rule(table, 'to-pods', rule) for rule in to_pods)
@@ -102,7 +110,9 @@ class Firewall:
     def _rules(self, direction: str, permits: Permits) -> Iterator[bytes]:
         if direction == INGRESS:  # the mark holds the client's true address
             yield nft.SOURCE + nft.set_mark()
-            yield nft.source_in(aliases.ALIASES) + aliases.TRUE_SOURCE + nft.set_mark()
+            yield nft.source_in(aliases.ALIASES) + aliases.true_source(aliases.LOOPBACK) + nft.set_mark()
+            if not self._pods.is_loopback:
+                yield nft.source_in(aliases.PRIVATE) + aliases.true_source(self._pods) + nft.set_mark()
         for peers, protocol, ports in permits:
             rule = nft.in_list(SET, self._lists[peers], _PEER[direction])
             if protocol:

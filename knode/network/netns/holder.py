@@ -1,7 +1,7 @@
 """The holder: a small process that owns the namespaces of one cluster's pods on this machine, for all agents together.
 
-It keeps no state per pod. It ends when no agent is connected and no process of a pod
-keeps the namespaces.
+It keeps the namespaces of private nodes, and no state per pod. It ends when no agent is connected and no process of a
+pod keeps the namespaces.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import contextlib
 import os
 import selectors
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from kcore import linux
@@ -25,6 +25,8 @@ class Holder:
         self._name, self._machine = name, machine
         self._listener, self._spaces, self._router = listener, spaces, router
         self._probed = False
+        self._nodes: dict[str, tuple[str, int]] = {}
+        """The address and the namespace of each private node, by name."""
         self._agents: set[socket.socket] = set()
         self._keepers: set[int] = set()
         """Descriptors of the processes that kept the namespaces alive while no agent was connected."""
@@ -32,7 +34,7 @@ class Holder:
         self._selector.register(listener, selectors.EVENT_READ, self._accept)
         self._orders: dict[str, Callable[..., list[int]]] = {
             'add': self._add, 'join': self._join, 'leave': self._leave, 'sockets': self._sockets,
-            'probe': self._probe,
+            'probe': self._probe, 'node': self._node, 'find node': self._find_node,
         }  # fmt: skip
 
     def welcome(self, agent: socket.socket) -> None:
@@ -115,6 +117,29 @@ class Holder:
     def _add(self, *, address: str) -> list[int]:
         pod = self._router.add(address)
         return [pod, *self._inside(pod, _port_monitors)]
+
+    def _node(self, offered: int | None = None, *, name: str, address: str) -> list[int]:
+        """Keep a node's namespace: the known one, the one of its agent or of its running pods, or else a new one."""
+        if name in self._nodes and self._nodes[name][0] != address:  # the node has registered anew
+            self._router.leave(self._nodes[name][0])
+            os.close(self._nodes.pop(name)[1])
+        for other in [n for n, (ip, _) in self._nodes.items() if ip == address]:  # a deleted node's podCIDR is reused
+            self._nodes[name] = self._nodes.pop(other)
+        if name not in self._nodes:
+            if offered is not None:
+                self._router.join(address, offered)
+            found = self._router.find(address, self._shims()) if offered is None else os.dup(offered)
+            self._nodes[name] = address, self._router.add(address) if found is None else found
+        return self._find_node(name=name)
+
+    def _shims(self) -> Iterator[int]:
+        """The keepers, which are looked for only when the first is needed."""
+        yield from keepers(self._name, self._machine)
+
+    def _find_node(self, *, name: str) -> list[int]:
+        if name not in self._nodes:
+            raise OSError(f'node {name} has no network of its own on this machine')
+        return [os.dup(self._nodes[name][1])]
 
     def _probe(self) -> list[int]:
         if not self._probed:

@@ -5,15 +5,19 @@ Source: linux/rtnetlink.h, if_link.h, if_addr.h, neighbour.h.
 
 from __future__ import annotations
 
+import errno
+import os
 import socket
 import struct
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from knode.network.netns.netlink import CREATE, DUMP, EXCL, REPLACE, Message, attribute, attributes, nest, text, u32
 
 NEWLINK, DELLINK, NEWADDR, DELADDR, NEWROUTE, DELROUTE, GETROUTE, NEWNEIGH = 16, 17, 20, 21, 24, 25, 26, 28
 GETLINK = 18
 IFF_UP = 1
-IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_LINKINFO, IFLA_AF_SPEC, IFLA_NET_NS_FD = 1, 3, 4, 18, 26, 28
+IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_LINKINFO, IFLA_AF_SPEC, IFLA_NET_NS_FD = 1, 3, 5, 18, 26, 28
 IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
 IFLA_INET_CONF, IFLA_INET6_ADDR_GEN_MODE, NO_ADDRESS = 1, 8, 1
 SETTINGS = {'forwarding': 1, 'send_redirects': 5, 'rp_filter': 8, 'arp_ignore': 19, 'route_localnet': 26}
@@ -27,6 +31,8 @@ UNICAST, LOCAL = 1, 2
 PROTOCOL_STATIC = 4
 LOOPBACK = 1
 """Index of `lo` in every namespace."""
+HAS_IPV6 = os.path.exists('/proc/sys/net/ipv6')
+"""False for a kernel that was built or booted without IPv6. It refuses the IPv6 settings of a link."""
 
 _LINK, _ADDRESS = struct.Struct('=BxHiII'), struct.Struct('=BBBBI')
 _ROUTE, _NEIGHBOUR = struct.Struct('=BBBBBBBBI'), struct.Struct('=BxxxiHBB')
@@ -47,6 +53,17 @@ def device(head: bytes, kind: str, settings: bytes) -> Message:
     return Message(NEWLINK, head + info, CREATE | EXCL)
 
 
+@contextmanager
+def creating(kind: str) -> Iterator[None]:
+    """Name the kernel's build option if it refuses this kind of device."""
+    try:
+        yield
+    except OSError as e:
+        if e.errno != errno.EOPNOTSUPP:
+            raise
+        raise OSError(f'the kernel lacks CONFIG_{kind.upper()}') from e
+
+
 def peer_end(index: int, name: str, mac: bytes, namespace: int) -> bytes:
     """The other end of a veth pair. namespace: a descriptor of the network namespace to put it in."""
     head = _LINK.pack(0, 0, index, 0, 0)
@@ -64,7 +81,7 @@ def configured(index: int, **wanted: int) -> Message:
     """
     ipv4 = nest(socket.AF_INET, nest(IFLA_INET_CONF, *(u32(SETTINGS[k], v) for k, v in wanted.items())))
     ipv6 = nest(socket.AF_INET6, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([NO_ADDRESS])))
-    return Message(NEWLINK, _LINK.pack(0, 0, index, 0, 0) + nest(IFLA_AF_SPEC, ipv4, ipv6))
+    return Message(NEWLINK, _LINK.pack(0, 0, index, 0, 0) + nest(IFLA_AF_SPEC, ipv4, ipv6 if HAS_IPV6 else b''))
 
 
 def gone(index: int) -> Message:
@@ -120,9 +137,13 @@ def target_by_gateway(body: bytes) -> tuple[str, int] | None:
     return (socket.inet_ntoa(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
 
 
-def pod_of_link(body: bytes) -> str:
-    """The address behind a link of the router, whose index is the address's last three bytes."""
-    return socket.inet_ntoa(b'\x7f' + _LINK.unpack_from(body)[2].to_bytes(4)[1:])
+def index_of_link(body: bytes) -> int:
+    return int(_LINK.unpack_from(body)[2])
+
+
+def peer_of_link(body: bytes) -> int:
+    """The index of the other end of a veth pair; 0 for `lo`."""
+    return int(struct.unpack('=I', attributes(body[_LINK.size :]).get(IFLA_LINK, bytes(4)))[0])
 
 
 def pod_of_route(body: bytes) -> str:

@@ -11,8 +11,13 @@ import re
 import socket
 import struct
 from collections.abc import Sequence
+from functools import cache
+
+import structlog
 
 from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink, attributes
+
+log = structlog.get_logger('knode.netns')
 
 SOCK_DIAG_BY_FAMILY = 20
 LISTEN, UNCONNECTED = 10, 7
@@ -45,6 +50,12 @@ def has_listener(ip: str, port: int, kind: socket.SocketKind = socket.SOCK_STREA
     return (port, socket.inet_aton(ip) + bytes(12)) in map(_SOCKET.unpack_from, found)
 
 
+@cache
+def _report_missing(protocol: str) -> None:
+    option = 'CONFIG_INET_UDP_DIAG' if protocol == 'UDP' else 'CONFIG_INET_DIAG'
+    log.warning("the machine reaches pods' ports only by Services", protocol=protocol, err=f'the kernel lacks {option}')
+
+
 class Listening:
     """Watches the listening ports of one pod."""
 
@@ -66,9 +77,16 @@ class Listening:
             (name, port)
             for name, protocol, state in KINDS
             for family in (socket.AF_INET, socket.AF_INET6)
-            for body in self._netlink.dump(_request(family, protocol, state))
+            for body in self._sockets(name, _request(family, protocol, state))
             if (port := self._port(body)) and (name == 'TCP' or port < CLIENT_PORTS)
         )
+
+    def _sockets(self, protocol: str, request: Message) -> list[bytes]:
+        try:
+            return self._netlink.dump(request)
+        except FileNotFoundError:
+            _report_missing(protocol)
+            return []
 
     def _port(self, body: bytes) -> int:
         """The port of a reported socket; 0 if the socket does not answer at the pod's address."""

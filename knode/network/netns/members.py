@@ -8,8 +8,9 @@ from __future__ import annotations
 import asyncio
 import socket
 
-from knode.network.netns.links import DELLINK, DELROUTE, NEWROUTE, all_routes, pod_of_link, pod_of_route
+from knode.network.netns.links import DELLINK, DELROUTE, NEWROUTE, all_routes, index_of_link, pod_of_route
 from knode.network.netns.netlink import Netlink
+from knode.network.netns.router import index_of
 
 GROUP_LINK, GROUP_IPV4_ROUTE = 0x1, 0x40
 
@@ -19,6 +20,7 @@ class Members:
         """sock: a non-blocking NETLINK_ROUTE socket in the router's namespace."""
         self._sock, self._netlink = sock, Netlink(sock)
         self._known: set[str] = set()
+        self._by_link: dict[int, str] = {}
         sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE))
         self._netlink.send(all_routes())
         self._on_readable()
@@ -33,10 +35,11 @@ class Members:
             for kind, body in self._netlink.received():
                 if kind == NEWROUTE and (address := pod_of_route(body)):
                     self._known.add(address)
+                    self._by_link[index_of(address)] = address
                 elif kind == DELROUTE:
                     self._known.discard(pod_of_route(body))
                 elif kind == DELLINK:  # its route goes without a message
-                    self._known.discard(pod_of_link(body))
+                    self._known.discard(self._by_link.pop(index_of_link(body), ''))
         except OSError:  # more news than the socket holds
             self._known.clear()
             self._netlink.send(all_routes())

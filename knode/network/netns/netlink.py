@@ -103,10 +103,10 @@ class Netlink:
         found: list[bytes] = []
         while True:
             for _, kind, flags, body in self._received():
+                if kind in {NLMSG_ERROR, NLMSG_DONE} and (failed := _error(body, flags if kind == NLMSG_ERROR else 0)):
+                    raise failed
                 if kind == NLMSG_DONE:
                     return found
-                if kind == NLMSG_ERROR and (failed := _error(body, flags)):
-                    raise failed
                 found.append(body)
 
     def send(self, message: Message) -> None:

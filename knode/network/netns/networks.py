@@ -9,7 +9,7 @@ import asyncio
 import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
@@ -20,9 +20,11 @@ from kcore.env import Env
 from kcore.tasks import start_detached
 from knode.network.netns import aliases, nft
 from knode.network.netns.client import HolderClient
+from knode.network.netns.features import Features, examine
 from knode.network.netns.listening import Listening
 from knode.network.netns.members import Members
 from knode.network.netns.netlink import NETLINK_NETFILTER, NETLINK_ROUTE, Netlink
+from knode.network.netns.node import NodeNetwork, Private
 from knode.network.netns.outlet import Outlet
 from knode.network.netns.pool import Pool, Then, awaited
 from knode.network.netns.router import PROBE_ADDRESS
@@ -52,10 +54,13 @@ class Pod:
 
 
 class PodNetworks:
-    def __init__(self, env: Env, name: str, ids: Ids | None) -> None:
+    def __init__(self, env: Env, name: str, ids: Ids | None, private: Private | None = None) -> None:
         """name: agents with the same name share the network. ids: the user ids that `userns.available` has found."""
         self._name, self.ids = name, ids
         self._holder = HolderClient(env, name, ids or Ids.SINGLE, self._lost)
+        self.node = NodeNetwork(self._holder, private) if private else None
+        """The node's own network; None if it has the machine's."""
+        self.features = Features()
         self.pods: dict[str, Pod] = {}
         """This agent's pods, by uid."""
         self._own: dict[str, str] = {}
@@ -90,16 +95,32 @@ class PodNetworks:
                 await self._follow(router)
 
     async def probe(self) -> None:
-        """Make a link and packet rules once: the kernel may lack their modules. Raises NetworkError, OSError."""
+        """Make a link and packet rules once, and choose the rules that the kernel has. Raises NetworkError."""
         await self._holder.ask('probe')
-        (await self.outlet(IPv4Network(PROBE_ADDRESS))).close()
+        try:
+            (await self.outlet(IPv4Network(PROBE_ADDRESS))).close()
+        except OSError as first:
+            log.info('packet rules were refused; trying others', err=await self.explain(first))
+            try:
+                (await self.outlet(IPv4Network(PROBE_ADDRESS))).close()
+            except OSError as e:
+                raise NetworkError(self.features.explain(e)) from e
+
+    async def explain(self, error: OSError) -> str:
+        """Why the kernel has refused packet rules. It also updates `features`. Raises NetworkError."""
+        with await self.netfilter() as sock:
+            self.features = examine(Netlink(sock))
+        return self.features.explain(error)
 
     async def _follow(self, router: int) -> None:
         try:
             with await self.netfilter() as rules:
-                nft.commit(Netlink(rules), *aliases.rules())
+                nft.commit(Netlink(rules), *aliases.rules(self.node.pods if self.node else None))
         except OSError as e:
-            log.warning('the kernel translates no addresses: pods see relayed clients in 241.0.0.0/8', err=str(e))
+            why = await self.explain(e)
+            if self.node is not None:
+                raise NetworkError(why) from e
+            log.warning('the kernel translates no addresses: pods see relayed clients in 241.0.0.0/8', err=why)
         members = Members(await self._control(NETLINK_ROUTE))
         if self._members is not None:
             self._members.close()
@@ -126,13 +147,28 @@ class PodNetworks:
         user = self._spaces().user
         return None if user == NO_USER else user
 
+    async def node_namespace(self, name: str) -> int:
+        """A descriptor of the network namespace of a private node, which the caller closes. Raises NetworkError."""
+        [namespace] = await self._holder.ask('find node', name=name)
+        return namespace
+
+    def is_node(self, address: str) -> bool:
+        """Whether it is the address of this node's own network."""
+        return self.node is not None and address == self.node.address
+
     def _spaces(self) -> Spaces:
         if self._holder.spaces is None:
             raise NetworkError('the pod networks are not prepared')
         return self._holder.spaces
 
     async def add(self, uid: str, address: str) -> int:
-        """Create a pod's network namespace and return a descriptor, which the caller closes. Raises NetworkError."""
+        """Create a pod's network namespace and return a descriptor, which the caller closes. Raises NetworkError.
+
+        A pod with the address of a private node gets the node's namespace.
+        """
+        if self.node is not None and self.is_node(address):
+            await self._join(uid, address, os.dup(await self.node.open()))
+            return os.dup(self.pods[uid].namespace)
         if self.admit is not None:
             await self.admit(uid)
         namespace, *monitors = await self._holder.ask('add', address=address)
@@ -145,6 +181,9 @@ class PodNetworks:
             namespace = os.open(f'/proc/{shim_pid}/ns/net', os.O_RDONLY | os.O_CLOEXEC)
         except OSError as e:
             raise NetworkError(f'the network of the pod is gone: {e.strerror}') from e
+        await self._join(uid, address, namespace)
+
+    async def _join(self, uid: str, address: str, namespace: int) -> None:
         try:
             monitors = await self._holder.ask('join', [namespace], address=address)
         except BaseException:
@@ -171,7 +210,8 @@ class PodNetworks:
         if uid in self.pods:
             address = self.pods[uid].address
             self.release(uid)
-            await self._holder.ask('leave', address=address)
+            if not self.is_node(address):
+                await self._holder.ask('leave', address=address)
 
     def has(self, address: str) -> bool:
         """Whether it is the address of a pod with a network of its own, of any agent of this machine."""
@@ -182,7 +222,7 @@ class PodNetworks:
 
         client: the source for NetworkPolicies; empty means the node. See `aliases` for the address that the pod sees.
         """
-        source = aliases.source_for(client, pod, client_is_pod=self.has(client))
+        source = aliases.source_for(client, pod, client_is_pod=self.has(client), private=self.node is not None)
 
         def bind(sock: socket.socket | None) -> None:
             if sock is not None:
@@ -212,11 +252,14 @@ class PodNetworks:
         """Return a socket that is connected to a pod. `client` is as in `toward`. Raises OSError, NetworkError."""
         sock = await awaited(partial(self.toward, kind, client, address))
         try:
+            if not self.has(address) and not IPv4Address(address).is_loopback:
+                # An agent carries it: the answers of another machine's pod would not find an alias by the uplink.
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'lo')
             await asyncio.get_running_loop().sock_connect(sock, (address, port))
         except BaseException:
             sock.close()
             raise
-        if uid := self._own.get(address):
+        if (uid := self._own.get(address, '')) in self.pods:
             self.reached(uid)
         return sock
 
@@ -224,9 +267,7 @@ class PodNetworks:
         """Create a TCP socket inside the pod's network namespace. Raises NetworkError."""
         if uid not in self.pods:
             raise NetworkError('the network of the pod is gone')
-        kind = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
-        namespace = [self.pods[uid].namespace]
-        [fd] = await self._holder.ask('sockets', namespace, family=socket.AF_INET, kind=kind, protocol=0, count=1)
+        [fd] = await self._holder.sockets(socket.AF_INET, socket.SOCK_STREAM, inside=self.pods[uid].namespace)
         return socket.socket(fileno=fd)
 
     async def listen(self, address: str, port: int, *, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
@@ -246,9 +287,12 @@ class PodNetworks:
 
     async def outlet(self, pods: IPv4Network) -> Outlet:
         """Open the outlet for these pods' TCP connections to non-pod addresses. Raises OSError, NetworkError."""
-        listener, datagrams = [await awaited(self._pools[k].take) for k in (socket.SOCK_STREAM, socket.SOCK_DGRAM)]
-        queue, rules = [await self.netfilter() for _ in range(2)]
-        return Outlet(listener, datagrams, queue, rules, pods, meshed=self.meshed)
+        with ExitStack() as on_error, await self.netfilter() as rules:
+            listener, datagrams = [on_error.enter_context(await awaited(pool.take)) for pool in self._pools.values()]
+            queue = on_error.enter_context(await self.netfilter())
+            outlet = Outlet(listener, datagrams, queue, rules, pods, features=self.features, meshed=self.meshed)
+            on_error.pop_all()
+        return outlet
 
     @asynccontextmanager
     async def uplink(self) -> AsyncIterator[Uplink]:
@@ -271,13 +315,11 @@ class PodNetworks:
         return await self._control(NETLINK_NETFILTER)
 
     async def _fetch(self, kind: int, count: int) -> list[int]:
-        kind |= socket.SOCK_NONBLOCK
-        return await self._holder.ask('sockets', family=socket.AF_INET, kind=kind, protocol=0, count=count)
+        return await self._holder.sockets(socket.AF_INET, kind, count=count)
 
     async def _control(self, protocol: int) -> socket.socket:
         """A netlink socket in the router's namespace."""
-        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-        [fd] = await self._holder.ask('sockets', family=socket.AF_NETLINK, kind=kind, protocol=protocol, count=1)
+        [fd] = await self._holder.sockets(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
         return socket.socket(fileno=fd)
 
     def _lost(self) -> None:
@@ -290,6 +332,8 @@ class PodNetworks:
     async def _again(self) -> None:
         try:
             await self.prepare()
+            if self.node is not None:
+                await self.node.register_again()
         except NetworkError as e:
             log.info('pod networks are lost', err=str(e))
 
@@ -301,4 +345,6 @@ class PodNetworks:
         if self._members is not None:
             self._members.close()
             self._members = None
+        if self.node is not None:
+            self.node.close()
         self._holder.close()

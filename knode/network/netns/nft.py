@@ -14,6 +14,7 @@ from dataclasses import replace
 from enum import IntEnum
 from ipaddress import IPv4Network
 
+from knode.network.netns.links import LOCAL, LOOPBACK
 from knode.network.netns.netlink import APPEND, CREATE, Message, Netlink, attribute, attributes, nest, text
 
 SUBSYSTEM = 10
@@ -49,6 +50,7 @@ class Meta(IntEnum):
 
     MARK = 3
     IIF = 4
+    OIF = 5
     L4PROTO = 16
     IIFGROUP = 21
 
@@ -180,10 +182,14 @@ def equal(value: bytes, *, no: bool = False) -> bytes:
     return _expression('cmp', _number(1, REGISTER), _number(2, int(no)), nest(3, attribute(1, value)))
 
 
+def constant(value: bytes) -> bytes:
+    """Load a value into the register."""
+    return _expression('immediate', _number(1, REGISTER), nest(2, attribute(1, value)))
+
+
 def in_list(name: str, number: int, load: bytes) -> bytes:
     """Whether a list of a `range_set` has the value that `load` puts into SECOND_WORD."""
-    prefix = _expression('immediate', _number(1, REGISTER), _value(2, 4, 2 * number))
-    return prefix + load + _expression('lookup', text(1, name), _number(2, REGISTER))
+    return constant((2 * number).to_bytes(4)) + load + _expression('lookup', text(1, name), _number(2, REGISTER))
 
 
 def set_mark() -> bytes:
@@ -220,6 +226,11 @@ def destination_in(network: IPv4Network, *, no: bool = False) -> bytes:
 
 def by_link(index: int, *, no: bool = False) -> bytes:
     return meta(Meta.IIF) + equal(struct.pack('=I', index), no=no)
+
+
+def leaves() -> bytes:
+    """Matches packets that leave this namespace."""
+    return meta(Meta.OIF) + equal(struct.pack('=I', LOOPBACK), no=True)
 
 
 def by_destination(name: str) -> bytes:
@@ -265,14 +276,23 @@ def first_of_tcp() -> bytes:
     return protocol(socket.IPPROTO_TCP) + flags
 
 
-def to_local() -> bytes:
-    """Matches packets whose destination is an address of this namespace."""
+def _match(name: str, revision: int, settings: bytes) -> bytes:
+    """A match of iptables. Source: linux/netfilter/nf_tables_compat.h."""
+    return _expression('match', text(1, name), _number(2, revision), attribute(3, settings))
+
+
+def to_local(*, iptables: bool = False) -> bytes:
+    """Matches packets whose destination is an address of this namespace. Source: xt_addrtype.h."""
+    if iptables:
+        return _match('addrtype', 1, struct.pack('=HHI', 0, 1 << LOCAL, 0))
     found = _expression('fib', _number(1, REGISTER), _number(2, FIB_ADDRESS_TYPE), _number(3, FIB_DESTINATION))
-    return found + equal(struct.pack('=I', 2))
+    return found + equal(struct.pack('=I', LOCAL))
 
 
-def to_socket() -> bytes:
-    """Matches packets for a socket that is bound to exactly their destination, not to a wildcard address."""
+def to_socket(*, iptables: bool = False) -> bytes:
+    """Matches packets for a socket that is bound to exactly their destination. Source: net/netfilter/xt_socket.c."""
+    if iptables:
+        return _match('socket', 2, bytes(8))
     return _expression('socket', _number(1, SOCKET_WILDCARD), _number(2, REGISTER)) + equal(b'\0')
 
 
@@ -288,8 +308,7 @@ def queue(number: int) -> bytes:
 
 def tproxy(port: int) -> bytes:
     """Give the packet to the transparent socket at this port, whatever its destination. Without one, it passes."""
-    where = _expression('immediate', _number(1, REGISTER), nest(2, attribute(1, struct.pack('>H', port))))
-    return where + _expression('tproxy', _number(1, IPV4), _number(3, REGISTER))
+    return constant(port.to_bytes(2)) + _expression('tproxy', _number(1, IPV4), _number(3, REGISTER))
 
 
 def accept() -> bytes:

@@ -14,6 +14,7 @@ from ipaddress import IPv4Network
 
 from kcore.contracts.balancer import INGRESS_CLIENT
 from knode.network.netns import nft
+from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
 from knode.network.netns.queue import Packet, PacketQueue
@@ -30,12 +31,11 @@ BACKLOG = 1024
 class Outlet:
     def __init__(
         self, listener: socket.socket, datagrams: socket.socket, queue: socket.socket, rules: socket.socket,
-        pods: IPv4Network, *, meshed: bool = False,
+        pods: IPv4Network, *, features: Features, meshed: bool = False,
     ) -> None:  # fmt: skip
         """All four sockets are in the router's namespace. `queue` and `rules` are NETLINK_NETFILTER sockets.
 
-        It closes `rules`. pods: addresses of the node's pods. meshed: the cluster may have other machines. Raises
-        OSError.
+        pods: addresses of the node's pods. meshed: the cluster may have other machines. Raises OSError.
         """
         for sock in (listener, datagrams):
             sock.setsockopt(socket.IPPROTO_IP, IP_TRANSPARENT, 1)
@@ -45,8 +45,7 @@ class Outlet:
         datagrams.setsockopt(socket.IPPROTO_IP, IP_RECVORIGDSTADDR, 1)
         datagrams.bind(('0.0.0.0', 0))  # noqa: S104
         self.listener, self.datagrams, self.queue = listener, datagrams, PacketQueue(queue, number)
-        with rules:
-            nft.commit(Netlink(rules), *_table(pods, number, datagrams.getsockname()[1], meshed=meshed))
+        nft.commit(Netlink(rules), *_table(pods, number, datagrams.getsockname()[1], features, meshed=meshed))
 
     def close(self) -> None:
         self.listener.close()
@@ -58,23 +57,25 @@ class Outlet:
         self.queue.accept(packet, REFUSED)
 
 
-def _table(pods: IPv4Network, number: int, udp_port: int, *, meshed: bool) -> Iterator[Message]:
+def _table(pods: IPv4Network, number: int, udp_port: int, features: Features, *, meshed: bool) -> Iterator[Message]:
     """The messages that create the outlet's rules. `number` is both the queue's number and the TCP listener's port."""
     name = f'outlet-{pods.network_address}'
     yield from (nft.table(name), nft.no_table(name), nft.table(name))
     yield nft.base_chain(name, 'ask', nft.Hook.PREROUTING, ASK_PRIORITY)
     yield nft.base_chain(name, 'take', nft.Hook.PREROUTING, TAKE_PRIORITY)
     unmarked = nft.meta(nft.Meta.MARK) + nft.equal(bytes(4))
-    for traffic in _taken(pods, meshed=meshed):
-        tcp, udp = traffic + nft.first_of_tcp() + nft.to_local(), traffic + nft.protocol(socket.IPPROTO_UDP)
+    for traffic, local in _taken(pods, features.to_local(), meshed=meshed):
+        tcp, udp = traffic + nft.first_of_tcp() + local, traffic + nft.protocol(socket.IPPROTO_UDP)
         yield nft.rule(name, 'ask', tcp, nft.queue(number))
         yield nft.rule(name, 'take', tcp, unmarked, nft.tproxy(number))
-        yield nft.rule(name, 'take', udp, nft.to_socket(), nft.accept())
-        yield nft.rule(name, 'take', udp, nft.to_local(), nft.tproxy(udp_port))
+        yield nft.rule(name, 'take', udp, features.to_socket(), nft.accept())
+        yield nft.rule(name, 'take', udp, local, nft.tproxy(udp_port))
 
 
-def _taken(pods: IPv4Network, *, meshed: bool) -> Iterator[bytes]:
-    yield nft.source_in(pods) + nft.by_link(LOOPBACK, no=True)  # the agent's own sockets have such addresses, too
+def _taken(pods: IPv4Network, local: bytes, *, meshed: bool) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the matches for each kind of traffic, and for the part of it that ends in the router."""
+    yield nft.source_in(pods) + nft.by_link(LOOPBACK, no=True), local  # the agent's sockets have such addresses, too
     if meshed:
-        yield nft.by_link(UPLINK) + nft.destination_in(pods)  # to pods in the machine's network
-        yield nft.by_link(LOOPBACK) + nft.source_in(IPv4Network(INGRESS_CLIENT)) + nft.destination_in(pods, no=True)
+        yield nft.by_link(UPLINK) + nft.destination_in(pods), local  # to pods in the machine's network
+        ingress = nft.by_link(LOOPBACK) + nft.source_in(IPv4Network(INGRESS_CLIENT))
+        yield ingress + nft.destination_in(pods, no=True), b''

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+from collections.abc import Iterable
 
 from knode.network.netns import links
 from knode.network.netns.links import LOOPBACK
@@ -18,13 +19,13 @@ from knode.network.netns.spaces import CLONE_NEWNET, enter, new_network
 from knode.node.linux import host
 
 GATEWAY = '169.254.1.1'
-"""The router's address inside pods; not visible elsewhere."""
+"""The router's address inside pods."""
 PROBE_ADDRESS = '127.255.255.254'
 """An address that no pod has. A trial link uses it to show whether the kernel supports pod networks."""
 GATEWAY_MAC = bytes([2, 0, 0, 0, 0, 1])
 POD_LINK = 2
 """Index of `eth0` in a pod."""
-LOW_PORTS, NO_PING = 'ip_unprivileged_port_start', 'icmp_echo_ignore_all'
+LOW_PORTS, NO_PING, PING_GROUPS = 'ip_unprivileged_port_start', 'icmp_echo_ignore_all', 'ping_group_range'
 """Names of settings in /proc/sys/net/ipv4."""
 
 
@@ -33,6 +34,8 @@ class Router:
         """The calling process must be in the router's namespace, and stays there."""
         self._namespace = namespace
         self._netlink = Netlink.open(NETLINK_ROUTE)
+        spans = [[*map(int, line.split())] for line in host.read_file('/proc/self/gid_map').splitlines()]
+        self._last_group = min(max(first + count - 1 for first, _, count in spans), 2**31 - 1)
 
     def begin(self) -> None:
         """Make a new namespace a router. Raises OSError."""
@@ -49,6 +52,7 @@ class Router:
         pod = new_network()
         try:
             _set(LOW_PORTS, 0)  # also for users of a container that are not root, as containerd has it
+            _set(PING_GROUPS, f'0 {self._last_group}')
             inside = Netlink.open(NETLINK_ROUTE)
             inside.ask(
                 links.up(LOOPBACK),
@@ -70,15 +74,25 @@ class Router:
         """Link an existing pod namespace to this router, in case its earlier router is gone. Raises OSError."""
         if self._has(address):
             return
+        with contextlib.closing(self._netlink_in(pod)) as inside:
+            self._link(address, pod, inside)
+
+    def find(self, address: str, processes: Iterable[int]) -> int | None:
+        """A descriptor of the namespace with this address, if one of these processes is in it. Raises OSError."""
+        for pid in processes if self._has(address) else ():
+            with contextlib.suppress(OSError), open(f'/proc/{pid}/ns/net', 'rb') as file:  # it may have ended
+                with contextlib.closing(self._netlink_in(file.fileno())) as inside:
+                    ends = {(links.index_of_link(b), links.peer_of_link(b)) for b in inside.dump(links.all_links())}
+                if (POD_LINK, index_of(address)) in ends:
+                    return os.dup(file.fileno())
+        return None
+
+    def _netlink_in(self, pod: int) -> Netlink:
         enter(pod, CLONE_NEWNET)
         try:
-            inside = Netlink.open(NETLINK_ROUTE)
+            return Netlink.open(NETLINK_ROUTE)
         finally:
             enter(self._namespace, CLONE_NEWNET)
-        try:
-            self._link(address, pod, inside)
-        finally:
-            inside.close()
 
     def leave(self, address: str) -> None:
         """Refuse further connections to this pod. Its link goes with its namespace."""
@@ -98,13 +112,14 @@ class Router:
         index, mac = index_of(address), bytes([2, 0]) + links.ip(address)
         if self._has(address):  # of a pod that ended just now; the kernel takes its time
             self._netlink.ask(links.gone(index))
-        self._netlink.ask(
-            links.pair(index, f'pod{index:x}', GATEWAY_MAC, links.peer_end(POD_LINK, 'eth0', mac, pod)),
-            links.configured(index, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0),
-            links.up(index),
-            links.neighbour(index, address, mac),
-            links.route(address, 32, index, table=links.TABLE_LOCAL),
-        )
+        with links.creating('veth'):
+            self._netlink.ask(
+                links.pair(index, f'pod{index:x}', GATEWAY_MAC, links.peer_end(POD_LINK, 'eth0', mac, pod)),
+                links.configured(index, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0),
+                links.up(index),
+                links.neighbour(index, address, mac),
+                links.route(address, 32, index, table=links.TABLE_LOCAL),
+            )
         inside.ask(
             links.configured(POD_LINK, route_localnet=1),
             links.up(POD_LINK),
@@ -117,9 +132,14 @@ class Router:
 
 def index_of(address: str) -> int:
     """The index of a pod's link in the router: the last three octets of its address, so it needs no storage."""
-    return int.from_bytes(links.ip(address)[1:])
+    index = int.from_bytes(links.ip(address)[1:])
+    return 1 << 24 if index == LOOPBACK else index
 
 
-def _set(name: str, value: int) -> None:
-    """Set an IPv4 sysctl of the current network namespace."""
-    host.write_file(f'/proc/sys/net/ipv4/{name}', str(value))
+def _set(name: str, value: int | str) -> None:
+    """Set an IPv4 sysctl of the current network namespace. Pods do without it where /proc/sys is read-only."""
+    try:
+        host.write_file(f'/proc/sys/net/ipv4/{name}', str(value))
+    except OSError as e:
+        if e.errno != errno.EROFS:
+            raise

@@ -14,13 +14,12 @@ from contextlib import closing
 from ipaddress import IPv4Network
 
 from knode.network.netns import links
-from knode.network.netns.links import TABLE_LOCAL
+from knode.network.netns.links import IFLA_LINK, TABLE_LOCAL
 from knode.network.netns.netlink import NETLINK_ROUTE, Netlink, attribute, u32
 
 UPLINK = 0x100000
 """The uplink's interface index, below those of the pods' links."""
 VXLAN_PORT = 8472
-IFLA_LINK = 5
 IFLA_VXLAN_ID, IFLA_VXLAN_LINK, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT = 1, 3, 4, 7, 15
 NEXT_HOPS = IPv4Network('250.0.0.0/8')
 """Reserved addresses that stand for the other routers. They appear in no packet."""
@@ -43,12 +42,13 @@ class Uplink:
                 device = links.device(head, 'vxlan', _tunnel(lower, address, pods))
             else:
                 device = links.device(head + u32(IFLA_LINK, lower), 'macvlan', b'')
-            with closing(Netlink.open(NETLINK_ROUTE)) as machine:
+            with closing(Netlink.open(NETLINK_ROUTE)) as machine, links.creating('vxlan' if vxlan else 'macvlan'):
                 machine.ask(device)
         self._netlink.ask(
             links.configured(UPLINK, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0, arp_ignore=8),
             links.up(UPLINK),
-            links.address(UPLINK, str(pods[1])),  # the source of "fragmentation needed"
+            # The source of "fragmentation needed". A private node has the first address itself.
+            links.address(UPLINK, str(pods[1 if pods.is_loopback else -1])),
             links.route(str(NEXT_HOPS[0]), NEXT_HOPS.prefixlen, UPLINK, table=TABLE_LOCAL),
         )
 

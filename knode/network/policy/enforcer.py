@@ -75,9 +75,9 @@ class Enforcer:
             moved.add_done_callback(lambda _: self._wake.set())
             try:
                 with await self._networks.netfilter() as sock:
-                    await self._follow(Firewall(sock, pods, self._dns), moved.done)
+                    await self._follow(Firewall(sock, pods, self._dns, self._networks.features), moved.done)
             except OSError as e:
-                self._trouble = f'the kernel has refused their rules: {e}'
+                self._trouble = f'the kernel has refused their rules: {await self._networks.explain(e)}'
                 raise
             finally:
                 await stop(moved)

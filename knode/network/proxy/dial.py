@@ -33,7 +33,7 @@ class Dial:
         if backend.through:
             carrier, server = self._work.remote or Nowhere(), backend.via or backend.address
             carrier.connect(self._client, server, self._patience_s, self._carried, backend.through)
-        elif remote := self._work.carrier_to(backend.ip):
+        elif remote := self._work.carrier_to((backend.via or backend.address)[0]):
             remote.connect(self._client, backend.address, self._patience_s, self._carried)
         else:
             self._work.toward(socket.SOCK_STREAM, self._client, backend.via or backend.address, self._connect)

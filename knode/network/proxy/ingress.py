@@ -1,7 +1,7 @@
 """Plans the Services of the ingress and the Gateways. Pure.
 
 They have no endpoints, because the ingress proxy binds their addresses itself. The agent relays only what the proxy
-cannot bind: privileged ports without root, and loopback addresses on a machine that is no server.
+cannot bind: privileged ports without root, loopback addresses on a machine that is no server, and a private ClusterIP.
 """
 
 from __future__ import annotations
@@ -27,14 +27,35 @@ def addresses(service: Obj) -> Iterator[tuple[str, int, int]]:
                 yield ip, port['port'], shifted.get(port['port'], port['port'])
 
 
-def targets(service: Obj, servers: Sequence[str]) -> Iterator[tuple[Frontend, Target]]:
+def targets(service: Obj, servers: Sequence[str], *, private: bool = False) -> Iterator[tuple[Frontend, Target]]:
     """The frontends that the agent relays for an ingress Service, with their targets. servers: see `Facts`."""
     key = key_of(service)
     for ip, port, served in addresses(service):
-        loopback = ip.startswith(LOOPBACK)
+        proxy = _proxy_for(service, ip, private=private), served
         for number in (port, served):
-            proxy = Backend(ip, number, via=(service['spec']['clusterIP'] if loopback else ip, served))
-            remote = tuple(replace(proxy, through=server) for server in servers) if loopback else ()
-            if remote or number != served:
-                target = Target(key, f'{key}:{port}', remote or (proxy,), pods_only=number != served)
-                yield Frontend('TCP', ip, number), target
+            backends = _backends(Backend(ip, number, via=proxy), servers)
+            if backends[0].through or number != served or (private and ip != proxy[0]):
+                yield Frontend('TCP', ip, number), Target(key, f'{key}:{port}', backends, pods_only=number != served)
+
+
+def entrances(service: Obj, servers: Sequence[str], *, private: bool) -> Iterator[tuple[int, Target]]:
+    """Each port of an ingress Service, with a target that leads to the proxy."""
+    key = key_of(service)
+    for ip, port, served in addresses(service):
+        if ip == service['spec']['clusterIP']:
+            proxy = Backend(ip, port, via=(_proxy_for(service, ip, private=private), served))
+            yield port, Target(key, f'{key}:{port}', _backends(proxy, servers))
+
+
+def _proxy_for(service: Obj, ip: str, *, private: bool) -> str:
+    """The address that the proxy binds for the clients of one of the Service's addresses."""
+    cluster_ip = str(service['spec']['clusterIP'])
+    if private:
+        return next(str(entry['ip']) for entry in entries_of(service) if entry.get('ip')) if ip == cluster_ip else ip
+    return cluster_ip if ip.startswith(LOOPBACK) else ip
+
+
+def _backends(proxy: Backend, servers: Sequence[str]) -> tuple[Backend, ...]:
+    """The proxy of this machine, or those of the servers if they listen on their loopback."""
+    remote = servers if proxy.via and proxy.via[0].startswith(LOOPBACK) else ()
+    return tuple(replace(proxy, through=server) for server in remote) or (proxy,)

@@ -6,7 +6,7 @@ import ipaddress
 from dataclasses import dataclass
 
 Address = tuple[str, int]
-LOOPBACK = '127.'
+LOOPBACK, LOCALHOST = '127.', '127.0.0.1'
 POD = 'pod '
 """The prefix that marks a pod's key in places that otherwise hold a Service's key."""
 MACHINE = ipaddress.IPv4Network('127.0.0.0/10')
@@ -20,6 +20,8 @@ class Frontend:
     protocol: str
     ip: str
     port: int
+    on_node: bool = False
+    """Whether the address is in the network namespace of a private node."""
 
     def __str__(self) -> str:
         return f'{self.ip}:{self.port}/{self.protocol}'

@@ -14,6 +14,7 @@ from functools import cache
 from itertools import islice
 
 from kcore.contracts.balancer import entries_of, shifted_ports
+from kcore.contracts.private import Published
 from kcore.meta.objects import (
     Obj,
     annotations_of,
@@ -27,6 +28,7 @@ from kcore.meta.objects import (
 from knode.network.proxy import ingress
 from knode.network.proxy.endpoints import Offered, Slices, anywhere, on_each_node
 from knode.network.proxy.model import (
+    LOCALHOST,
     LOOPBACK,
     MACHINE,
     NOTHING,
@@ -50,6 +52,8 @@ AFFINITY_S = 10_800
 EVERYWHERE = '0.0.0.0'  # noqa: S104 — a host port without an address of its own
 API_SERVICE, SYSTEM = 'default/kubernetes', 'kube-system'
 """Only this Service, and those of this namespace, lead pods to the machine's localhost and to components."""
+AGENT = 'node agent'
+"""The owner of the frontends that lead to the agent's API."""
 FRONTENDS_MAX = 4_096
 """Most frontends of one Service, counting each port at each of its addresses."""
 PAIRS_MAX = 50_000
@@ -62,18 +66,44 @@ class Facts:
 
     node: str
     address: str
-    """The node's address, at which its node ports are served."""
+    """The node's address on the machine's network, at which its node ports are served."""
     zone: str = ''
     api_balancer: tuple[str, int] | None = None
     servers: tuple[str, ...] = ()
     """The nodes whose machines run the ingress proxy; empty if this machine does."""
     reserved: frozenset[Address] = frozenset()
     """Where the components of this machine listen."""
+    private: str = ''
+    """The address of the node's own network; empty if it has none."""
+    agent_ports: tuple[int, ...] = ()
+    """The ports of the agent's API at `address`."""
+    published: tuple[Published, ...] = ()
+
+    def frontend(self, protocol: str, ip: str, port: int) -> Frontend:
+        return Frontend(protocol, ip, port, on_node=ip == self.private)
 
     def is_reserved(self, ip: str, port: int) -> bool:
         """Whether a component listens there. The nodes of a machine use the same ports, within one loopback /16."""
+        if ip == self.private:
+            return port in self.agent_ports
         sibling = ip.startswith(LOOPBACK) and ip.split('.')[:2] == self.address.split('.')[:2]
         return (ip, port) in self.reserved or (sibling and (self.address, port) in self.reserved)
+
+
+def published(ports: Iterable[Published], protocol: str, target: int) -> list[Frontend]:
+    """The ports of the machine that `--publish` leads to this port."""
+    return [Frontend(protocol, p.ip, p.port) for p in ports if (p.protocol, p.target) == (protocol, target)]
+
+
+def agent_ports(facts: Facts) -> Plan:
+    """Plan the agent's API at the address of a private node, where pods look for it."""
+    targets = dict(_to_agent(facts, AGENT, port) for port in facts.agent_ports if facts.private)
+    return Plan(targets, {}, SYSTEM, frozenset(targets))
+
+
+def _to_agent(facts: Facts, owner: str, port: int) -> tuple[Frontend, Target]:
+    target = Target(owner, f'{owner}:{port}', (Backend(facts.address, port),))
+    return facts.frontend('TCP', facts.private, port), target
 
 
 def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
@@ -124,14 +154,22 @@ class _Planner:
                 if target.backends:
                     self._targets.setdefault(frontend, target)
         if not self._slices.exist:
-            relayed = islice(ingress.targets(self._service, facts.servers), FRONTENDS_MAX)
+            relayed = islice(self._of_ingress(), FRONTENDS_MAX)
             self._targets = {f: t for f, t in relayed if is_ipv4(f.ip) and not facts.is_reserved(f.ip, f.port)}
         health, port = {}, Frontend('TCP', facts.address, spec.get('healthCheckNodePort') or 0)
         asked = port.port and spec.get('type') == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
         if asked and self._is_free(port):
             self._allocated.add(port)
             health[port.port] = Health(self._key, len(self._local))
+            if facts.private:
+                self._targets.update([_to_agent(facts, self._key, port.port)])
         return Plan(self._targets, health, namespace_of(self._service), frozenset(self._allocated), (*self._warnings,))
+
+    def _of_ingress(self) -> Iterator[tuple[Frontend, Target]]:
+        facts = self._facts
+        yield from ingress.targets(self._service, facts.servers, private=bool(facts.private))
+        for port, target in ingress.entrances(self._service, facts.servers, private=bool(facts.private)):
+            yield from ((frontend, target) for frontend in published(facts.published, 'TCP', port))
 
     def _is_free(self, frontend: Frontend) -> bool:
         if reserved := self._facts.is_reserved(frontend.ip, frontend.port):
@@ -142,19 +180,25 @@ class _Planner:
         """Yield each frontend with its target, its port's number of endpoints, and whether the cluster allocated it."""
         spec, facts = self._spec, self._facts
         for entry in spec.get('ports') or ():
-            offered, port = self._slices.of(entry), entry['port']
+            offered, port, protocol = self._slices.of(entry), entry['port'], entry.get('protocol') or 'TCP'
             inside, outside, shared = self._routes(entry, offered)
             found = [(spec['clusterIP'], port, inside, True)] if is_ipv4(spec['clusterIP']) else []
             if spec.get('type') in EXTERNAL and entry.get('nodePort') and is_ipv4(facts.address):
-                found.append((facts.address, entry['nodePort'], outside, True))
+                found += [(ip, entry['nodePort'], outside, True) for ip in (facts.address, facts.private) if ip]
+                found += [
+                    (f.ip, f.port, shared, False) for f in published(facts.published, protocol, entry['nodePort'])
+                ]
             for ip, shifted in self._balancers.items():
                 # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
                 target = shared if ip.startswith(LOOPBACK) else outside
                 target = replace(target, sources=target.sources or self._sources)
                 found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
+            if self._balancers:
+                target = replace(shared, sources=shared.sources or self._sources)
+                found += [(f.ip, f.port, target, False) for f in published(facts.published, protocol, port)]
             found += [(ip, port, outside, False) for ip in self._external]
             for ip, number, target, allocated in found:
-                yield Frontend(entry.get('protocol') or 'TCP', ip, number), target, len(offered), allocated
+                yield facts.frontend(protocol, ip, number), target, len(offered), allocated
 
     def _routes(self, entry: Obj, offered: Offered) -> tuple[Target, Target, Target]:
         """A port's three targets: from its ClusterIP, from outside, and without a traffic policy."""
@@ -213,19 +257,24 @@ def host_ports(
     if not address or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
         return NOTHING
     targets: dict[Frontend, Target] = {}
-    key, warnings = f'{POD}{key_of(pod)}', []
+    key, warnings, node = f'{POD}{key_of(pod)}', [], facts.private or facts.address
     for port in (p for container in pod['spec'].get('containers') or () for p in container.get('ports') or ()):
         if not port.get('hostPort') or (port['hostPort'] == port['containerPort'] and not own):
             continue
-        ip = facts.address if (port.get('hostIP') or EVERYWHERE) == EVERYWHERE else port['hostIP']
-        frontend = Frontend(port.get('protocol') or 'TCP', ip, port['hostPort'])
-        of_machine = is_ipv4(ip) and (_is_machines(ip) if ip.startswith(LOOPBACK) else has_address(ip))
-        if ip != facts.address and not of_machine:
+        ip = node if (port.get('hostIP') or EVERYWHERE) == EVERYWHERE else port['hostIP']
+        frontend = Frontend(port.get('protocol') or 'TCP', ip, port['hostPort'], on_node=bool(facts.private))
+        if facts.private:
+            is_local = ip == LOCALHOST
+        else:
+            is_local = is_ipv4(ip) and (_is_machines(ip) if ip.startswith(LOOPBACK) else has_address(ip))
+        if ip != node and not is_local:
             warnings.append(f'{frontend} is not served: its hostIP is no IPv4 address of this node')
-        elif facts.is_reserved(ip, frontend.port):
+        elif facts.is_reserved(ip, frontend.port) and (ip == node or not facts.private):
             warnings.append(_reserved(frontend))
         else:
-            targets[frontend] = Target(key, f'{key}:{frontend}', (Backend(address, port['containerPort'], facts.node),))
+            target = Target(key, f'{key}:{frontend}', (Backend(address, port['containerPort'], facts.node),))
+            outside = published(facts.published, frontend.protocol, frontend.port) if ip == node else ()
+            targets |= dict.fromkeys((frontend, *(f for f in outside if not facts.is_reserved(f.ip, f.port))), target)
     return Plan(targets, {}, namespace_of(pod), warnings=(*warnings,))
 
 

@@ -1,7 +1,7 @@
 """Exposes pods with network namespaces on the host's network, at every port on which they listen.
 
 The kernel sends no event when a program begins to listen. So the sockets of a pod are counted: often while it is new,
-whenever a probe has reached it, and else once a second.
+whenever a probe has reached it, and else once a second. A private node exposes only what `--publish` names.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ ANYWAY = 10
 
 Found = Callable[[str, Iterable[Frontend]], None]
 """Called with a key for a pod and all ports at which it listens now."""
+Exposed = Callable[[Frontend], Iterable[Frontend]]
+"""Returns the frontends of the machine that lead to a pod's listening port."""
 
 
 class PodPorts:
@@ -35,10 +37,12 @@ class PodPorts:
         clock: Clock,
         named: Callable[[str], str],
         found: Found = lambda key, frontends: None,
+        *,
+        exposed: Exposed = lambda port: (port,),
     ) -> None:
         """named: maps a pod's uid to the name under which it owns frontends, `pod NAMESPACE/NAME`."""
         self._networks, self._ports, self._clock, self._named = networks, ports, clock, named
-        self._found = found
+        self._found, self._exposed = found, exposed
         self._new: dict[str, float] = {}
         """The time until which each new pod counts as new, by uid."""
         self._sources: dict[str, str] = {}
@@ -88,8 +92,8 @@ class PodPorts:
             return
         name, ip = self._named(uid), pod.address
         self._set(uid, Plan({
-            Frontend(protocol, ip, port): Target(name, f'{uid}:{protocol}:{port}', (Backend(ip, port),))
-            for protocol, port in sorted(found)[:PORTS_MAX]
+            frontend: Target(name, f'{uid}:{protocol}:{port}', (Backend(ip, port),))
+            for protocol, port in sorted(found)[:PORTS_MAX] for frontend in self._exposed(Frontend(protocol, ip, port))
         }, {}, namespace_in(name)))  # fmt: skip
 
     def _set(self, uid: str, plan: Plan) -> None:

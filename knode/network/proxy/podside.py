@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from ipaddress import IPv4Network
 from typing import NoReturn
 
 import structlog
 
+from kcore.contracts.private import Published
 from kcore.env import Env
 from kcore.tasks import start_detached, start_restarting, stop
 from knode.network.netns.dnat import NOWHERE, Dnat, Route
@@ -18,7 +19,8 @@ from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.gate import Egress, Gate
 from knode.network.proxy.lead import Lead
-from knode.network.proxy.model import Frontend, namespace_in
+from knode.network.proxy.model import LOCALHOST, Frontend, namespace_in
+from knode.network.proxy.plan import published
 from knode.network.proxy.podports import Found, PodPorts
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
@@ -32,13 +34,13 @@ BATCH = 96
 class PodSide:
     def __init__(
         self, env: Env, networks: PodNetworks, addresses: Callable[[], Awaitable[str]], named: Callable[[str], str],
-        egress: Egress | None = None,
+        egress: Egress | None = None, *, publish: Sequence[Published] = (),
     ) -> None:  # fmt: skip
         """addresses: returns the node's podCIDR once `egress` is ready for use. named: see PodPorts."""
         self._env, self.networks, self._addresses, self._named = env, networks, addresses, named
         self._open = asyncio.Event()
         self.found: Found = lambda key, frontends: None
-        self._egress = egress
+        self._egress, self._publish = egress, publish
         self._changed = Backlog[Frontend]()
         self.routes = networks.ids is not None
         """Whether the kernel lets pods have networks of their own."""
@@ -47,12 +49,19 @@ class PodSide:
         """Serve the pods' outgoing traffic and expose their ports, until cancelled."""
         async with asyncio.TaskGroup() as group:
             start_restarting(group, 'way out of pods', lambda: self._let_out(ports, work), self._env)
-            pods = PodPorts(self.networks, ports, self._env.clock, self._named, self.found)
+            if self.networks.node is not None and not self._publish:
+                await asyncio.Event().wait()
+            pods = PodPorts(self.networks, ports, self._env.clock, self._named, self.found, exposed=self._exposed)
             try:
                 await pods.run()
             finally:
                 pods.close()
         raise AssertionError('it runs until it is cancelled')
+
+    def _exposed(self, port: Frontend) -> Iterable[Frontend]:
+        if self.networks.node is None:
+            return (port,)
+        return published(self._publish, port.protocol, port.port) if self.networks.is_node(port.ip) else ()
 
     async def serving(self) -> None:
         """Return when the traffic of this node's pods comes to this agent."""
@@ -64,9 +73,12 @@ class PodSide:
         while True:
             router = await self.networks.router(router)
             pods = IPv4Network(await self._addresses())
+            if self.networks.node is not None:
+                await self.networks.node.open()
             with await self.networks.netfilter() as rules:
+                dnat = await self._dnat(rules, pods)
                 gate = Gate(await self.networks.outlet(pods), self.networks.between, ports.lead, work, self._egress)
-                kernel = start_detached('kernel rules of services', self._translate(_dnat(rules, pods), ports))
+                kernel = start_detached('kernel rules of services', self._translate(dnat, ports))
                 try:
                     ports.on_change = partial(self._follow, gate)
                     self.networks.rerouted = ports.announce
@@ -78,9 +90,18 @@ class PodSide:
                     gate.close()
                     await stop(kernel)
 
+    async def _dnat(self, rules: socket.socket, pods: IPv4Network) -> Dnat | None:
+        try:
+            return Dnat(rules, pods)
+        except OSError as e:
+            why = await self.networks.explain(e)
+            log.warning('the kernel translates no addresses: the agent relays all traffic to services', err=why)
+            return None
+
     def _follow(self, gate: Gate, frontend: Frontend, lead: Lead | None) -> None:
         gate.follow(frontend, lead)
-        if frontend.protocol == 'TCP' and not self.networks.routes(frontend.ip):
+        in_router = frontend.ip != LOCALHOST if frontend.on_node else not self.networks.routes(frontend.ip)
+        if frontend.protocol == 'TCP' and in_router:
             self._changed.put(namespace_in(lead.target.service) if lead else '', frontend)
 
     async def _translate(self, dnat: Dnat | None, ports: Ports) -> NoReturn:
@@ -106,11 +127,3 @@ class PodSide:
             return NOWHERE
         routed = all(self.networks.routes(b.ip) for b in target.backends)
         return Route(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE
-
-
-def _dnat(rules: socket.socket, pods: IPv4Network) -> Dnat | None:
-    try:
-        return Dnat(rules, pods)
-    except OSError as e:
-        log.warning('the kernel translates no addresses: the agent relays all traffic to services', err=str(e))
-        return None

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import NamedTuple
 
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import NOTHING, Frontend, Plan, Target
+from knode.network.proxy.onnode import NodePort
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.udp import UdpPort
@@ -36,7 +38,7 @@ class Ports:
         self._plans: dict[str, Plan] = {}
         self._claims: dict[tuple[Frontend, bool], dict[str, Claim]] = {}
         """The claims, by frontend and whether it is allocated, then by Service."""
-        self._open: dict[Frontend, TcpPort | UdpPort] = {}
+        self._open: dict[Frontend, TcpPort | UdpPort | NodePort] = {}
         self._shares = Shares[Frontend]()
         self._ended = False
         self._choices: dict[str, Choice] = {}
@@ -104,7 +106,8 @@ class Ports:
         self.on_change(frontend, lead)
         if (other := self._first(frontend, allocated=False)) and other is not claim and other.target:
             self._refused(other.target.service, frontend, ALLOCATED)
-        if claim is None or lead is None or lead.target.pods_only:
+        in_router = not frontend.on_node and self._work.is_private(frontend.ip)
+        if claim is None or lead is None or lead.target.pods_only or in_router:
             self.closed.pop(frontend, None)
             self._unlisten(frontend)
             return
@@ -132,7 +135,10 @@ class Ports:
         if len(self._open) >= most and (evicted := self._shares.giving_way(namespace)) is None:
             return full
         try:
-            self._open[frontend] = kind((frontend.ip, frontend.port), lead, self._work)
+            if frontend.on_node and (node := self._work.node):
+                self._open[frontend] = NodePort(node, frontend, lead, self._work, partial(self._failed, frontend))
+            else:
+                self._open[frontend] = kind((frontend.ip, frontend.port), lead, self._work)
         except OSError as e:
             return reason(e)
         self._shares.add(frontend, namespace)
@@ -140,6 +146,10 @@ class Ports:
             self._unlisten(evicted)
             self._report(evicted, full)
         return ''
+
+    def _failed(self, frontend: Frontend, error: OSError) -> None:
+        self._unlisten(frontend)
+        self._report(frontend, reason(error))
 
     def _unlisten(self, frontend: Frontend) -> None:
         self._shares.discard(frontend)

@@ -28,7 +28,7 @@ from knode.network.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.metrics import ProxyMetrics, TrafficMetrics
 from knode.network.proxy.model import LOOPBACK, NOTHING, POD, Frontend, Health, Plan, is_ipv4, namespace_in
-from knode.network.proxy.plan import SERVICE_LABEL, Facts, host_ports, plan
+from knode.network.proxy.plan import AGENT, SERVICE_LABEL, Facts, agent_ports, host_ports, plan
 from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
 from knode.network.proxy.remote import REMOTE_POD
@@ -189,7 +189,7 @@ class Proxier:
         if facts != self._planned_for:
             self._planned_for = facts
             work.address = facts.address if is_ipv4(facts.address) and not facts.address.startswith(LOOPBACK) else ''
-            self._mark(self._services.store.keys())
+            self._mark([*self._services.store.keys(), *([AGENT] if facts.private else [])])
             self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
         if not (waiting := set(self._dirty)):
             return
@@ -214,6 +214,8 @@ class Proxier:
                 self._emit(key, text)
 
     def _plan(self, key: str, facts: Facts) -> Plan:
+        if key == AGENT:
+            return agent_ports(facts)
         if key.startswith(POD):
             pod = self._pods.store.get(key.removeprefix(POD))
             if pod is None:
@@ -259,6 +261,9 @@ class Proxier:
         if (service := self._services.store.get(key)) and self._is_expected(service, frontend, why):
             return
         self._told[key] += 1
+        if frontend.on_node:
+            self._emit(key, f'{frontend} is not served: {why}')
+            return
         routed = self._side is not None and self._side.routes and frontend.protocol in KINDS and why != ALLOCATED
         text = f'this machine cannot reach {frontend}: {why}'
         if routed:

@@ -36,9 +36,12 @@ class _Program(ctypes.Structure):
     _fields_ = (('length', ctypes.c_ushort), ('instructions', ctypes.c_void_p))
 
 
-def listen_tcp(address: Address) -> socket.socket:
-    """A shared listening TCP socket. Raises OSError (EACCES, EADDRINUSE, EADDRNOTAVAIL)."""
-    sock = _bound(socket.SOCK_STREAM, address)
+def listen_tcp(address: Address, sock: socket.socket | None = None) -> socket.socket:
+    """A shared listening TCP socket. Raises OSError (EACCES, EADDRINUSE, EADDRNOTAVAIL).
+
+    sock: a socket of another network namespace to use.
+    """
+    sock = _bound(socket.SOCK_STREAM, address, sock)
     try:
         sock.listen(BACKLOG)
     except OSError:
@@ -47,15 +50,15 @@ def listen_tcp(address: Address) -> socket.socket:
     return sock
 
 
-def listen_udp(address: Address) -> socket.socket:
+def listen_udp(address: Address, sock: socket.socket | None = None) -> socket.socket:
     """Bind a shared UDP socket. The first socket of the group gets all flows. Raises OSError as `listen_tcp` does."""
-    sock = _bound(socket.SOCK_DGRAM, address)
+    sock = _bound(socket.SOCK_DGRAM, address, sock)
     gather(sock, on=True)
     return sock
 
 
-def _bound(kind: socket.SocketKind, address: Address) -> socket.socket:
-    sock = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+def _bound(kind: socket.SocketKind, address: Address, sock: socket.socket | None = None) -> socket.socket:
+    sock = sock or socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
     try:
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

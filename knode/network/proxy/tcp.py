@@ -64,10 +64,10 @@ class Acceptor:
 class TcpPort:
     """A listening TCP frontend. Established connections outlive it."""
 
-    def __init__(self, address: Address, lead: Lead, work: Work) -> None:
-        """Listen at the address. Raises OSError."""
+    def __init__(self, address: Address, lead: Lead, work: Work, sock: socket.socket | None = None) -> None:
+        """sock: a socket of another network namespace that already listens at the address. Raises OSError."""
         self._lead, self._work = lead, work
-        self._sock = work.listeners.tcp(address)
+        self._sock = sock or work.listeners.tcp(address)
         gather(self._sock, on=bool(lead.target.affinity_s))
         self._acceptor = Acceptor(self._sock, work, self._take)
         self.close = self._acceptor.close

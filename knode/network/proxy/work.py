@@ -69,6 +69,7 @@ class Work:
         self.ports_max = min(PORTS_MAX, room // 8)
         self.loop = asyncio.get_running_loop()
         self.now, self.prefix, self._networks = clock.monotonic, prefix, networks
+        self.node = networks.node if networks else None
         self.address = ''
         """The node's address, unless it is a loopback address."""
         self.listeners = listeners or Listeners()
@@ -122,4 +123,11 @@ class Work:
         """The `Remote` that reaches this address; None if the address is dialled on this machine."""
         if address.startswith(MAPPED):
             return self.imported
-        return self.remote if self.remote is not None and self.remote.has(address) else None
+        if self.remote is not None and self.remote.has(address):
+            return self.remote
+        is_local = self._networks is not None and self._networks.has(address)
+        return Nowhere() if not is_local and self.is_private(address) else None
+
+    def is_private(self, address: str) -> bool:
+        """Whether the address belongs to a private cluster, so that the agent must not use it on the machine."""
+        return self.node is not None and self.node.covers(address)

@@ -170,7 +170,7 @@ class Prober:
     async def _once(self, probe: Obj, c: Obj, r: Record) -> Outcome:
         """Run a probe once. Raises ProbeError if the probe could not be run."""
         timeout_s = float(probe.get('timeoutSeconds') or 1)
-        address, env = self._pod.address, toward(self._pod, self._host.env)
+        address, env = self._pod.address, toward(self._pod, self._host.env, self._host.node_network)
         try:
             if 'exec' in probe:
                 return await self._exec(probe['exec'].get('command') or [], r, timeout_s)

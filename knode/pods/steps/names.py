@@ -44,14 +44,16 @@ class Names:
 
         They are written anew for each container, as upstream does.
         """
-        contents = {'hosts': etc.hosts(state.pod, state.address, self._of_machine('hosts'))}
+        contents = {
+            'hosts': etc.hosts(state.pod, state.address, self._of_machine('hosts'), own_network=state.own_network)
+        }
         of_machine = self._of_machine('resolv.conf')
         inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine
         resolver = etc.resolver(state.pod, inherited, cluster_dns) or inherited
         if own_root or resolver != of_machine:
             contents['resolv.conf'] = resolver
         if own_root:
-            contents['hostname'] = f'{etc.hostname(state.pod) or socket.gethostname()}\n'
+            contents['hostname'] = f'{etc.hostname(state.pod, own_network=state.own_network) or socket.gethostname()}\n'
         home, source = held.own_directory(self._host, state)
         for name, content in contents.items():
             file = f'.{name}'  # as no volume can be called

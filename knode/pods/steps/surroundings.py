@@ -12,7 +12,8 @@ from knode.runtime.driver import ContainerSpec
 
 
 async def surroundings(state: PodState, container: Container, spec: ContainerSpec) -> Described:
-    env = {'HOSTNAME': etc.hostname(state.pod) or socket.gethostname(), 'POD_IP': state.address}
+    hostname = etc.hostname(state.pod, own_network=state.own_network)
+    env = {'HOSTNAME': hostname or socket.gethostname(), 'POD_IP': state.address}
     if spec.root is None:
         env |= _directories(state, spec)
     cwd = container.spec.get('workingDir') or env.get('HOME') or spec.cwd

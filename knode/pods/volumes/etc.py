@@ -21,10 +21,10 @@ LOCAL = (
 )  # fmt: skip
 
 
-def hostname(pod: Obj) -> str:
-    """A pod's host name; empty if it uses the machine's."""
+def hostname(pod: Obj, *, own_network: bool = False) -> str:
+    """A pod's host name; empty if it uses the machine's. In the network of a private node it has the node's name."""
     if pod['spec'].get('hostNetwork'):
-        return ''
+        return str(pod['spec'].get('nodeName', ''))[:HOSTNAME_CHARS_MAX] if own_network else ''
     name = str(pod['spec'].get('hostname') or pod['metadata']['name'])[:HOSTNAME_CHARS_MAX].rstrip('-.')
     return domain_name(pod) or name if pod['spec'].get('setHostnameAsFQDN') else name
 
@@ -38,12 +38,12 @@ def domain_name(pod: Obj) -> str:
     return f'{name}.{spec["subdomain"]}.{pod["metadata"]["namespace"]}.svc.{DOMAIN}'
 
 
-def hosts(pod: Obj, address: str, of_machine: str) -> str:
+def hosts(pod: Obj, address: str, of_machine: str, *, own_network: bool = False) -> str:
     """A pod's /etc/hosts. of_machine: the node's own file, on which that of a hostNetwork pod is based."""
-    if pod['spec'].get('hostNetwork'):
+    if pod['spec'].get('hostNetwork') and not own_network:
         lines = [f'{MANAGED} (host network).', of_machine.rstrip('\n')]
     else:
-        names = [n for n in (domain_name(pod), hostname(pod)) if n]
+        names = [n for n in (domain_name(pod), hostname(pod, own_network=own_network)) if n]
         lines = [f'{MANAGED}.', *LOCAL, '\t'.join([address, *dict.fromkeys(names)])]
     aliases = pod['spec'].get('hostAliases') or ()
     if aliases:

@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
+from functools import partial
 
 import structlog
 from aiohttp import web
 
 from kcore.tasks import first, start_detached, stop
+from knode.network.netns.node import NodeNetwork
 from knode.node.errors import BadRequestError, NotFoundError, ShimError
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
@@ -18,7 +20,7 @@ from knode.pods.workers import Workers
 from knode.runtime.driver import Handle, Record, Streams
 from knode.server.streams import portchannels, portforward
 from knode.server.streams.channels import Channels
-from knode.server.streams.podports import PodPorts
+from knode.server.streams.podports import PodPorts, relay
 from knode.server.streams.portforward import TUNNELLED
 from knode.server.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
 from knode.server.streams.spdy_remote import SpdyStreams
@@ -28,8 +30,8 @@ log = structlog.get_logger('knode.streams')
 
 
 class StreamHandlers:
-    def __init__(self, workers: Workers) -> None:
-        self._workers = workers
+    def __init__(self, workers: Workers, node: NodeNetwork | None = None) -> None:
+        self._workers, self._node = workers, node
 
     async def serve(self, request: web.Request) -> web.StreamResponse:
         verbs = {'exec': self._exec, 'attach': self._attach, 'portForward': self._forward, 'connect': self._connect}
@@ -55,7 +57,14 @@ class StreamHandlers:
         where = request.match_info
         if 'Upgrade' not in request.headers:
             raise BadRequestError('Upgrade request required')
-        return await PodPorts(self._pod(request)).relay(request, int(where['port']), tls=where['scheme'] == 'https')
+        port, tls = int(where['port']) if where['port'].isdecimal() else 0, where['scheme'] == 'https'
+        if not 0 < port < 65536:
+            raise BadRequestError(f'invalid port {where["port"]}')
+        if (address := where.get('address')) is None:
+            return await PodPorts(self._pod(request)).relay(request, port, tls=tls)
+        if self._node is None or not self._node.covers(address):
+            raise NotFoundError(f'{address} is no private address of this cluster')
+        return await relay(request, address, partial(self._node.connect, address, port), tls=tls)
 
     async def _forward(self, request: web.Request) -> web.StreamResponse:
         pod = PodPorts(self._pod(request))

@@ -9,11 +9,14 @@ import asyncio
 import contextlib
 import socket
 import ssl
+from collections.abc import Awaitable, Callable
+from functools import partial
 
 from aiohttp import web
 
 from kcore.network import upgrade
 from kcore.network.trust import foreign_client
+from knode.network.netns.aliases import API_CLIENT
 from knode.node.errors import os_text
 from knode.pods.state import PodState
 from knode.runtime.driver import LOCALHOST
@@ -60,16 +63,24 @@ class PodPorts:
         return await state.connect(port, client=client)
 
     async def relay(self, request: web.Request, port: int, *, tls: bool) -> web.StreamResponse:
-        """Upgrade the request to a connection to the pod's address. As upstream, its certificate is not verified."""
-        try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                _, pod = await asyncio.get_running_loop().create_connection(
-                    upgrade.Duplex, sock=await self._dial(port), ssl=foreign_client(insecure=True) if tls else None,
-                    server_hostname=self._state.address if tls else None,
-                )  # fmt: skip
-        except OSError as e:
-            text = str(e) if isinstance(e, ssl.SSLError) else os_text(e)
-            return web.Response(status=502, text=text or 'i/o timeout')
-        with contextlib.closing(pod):
-            await upgrade.join(await upgrade.take_over(request, [('Connection', 'Upgrade'), ('Upgrade', 'tcp')]), pod)
-        return upgrade.Upgraded()
+        """Upgrade the request to a connection to the pod's address."""
+        client = API_CLIENT if self._state.own_network else ''
+        return await relay(request, self._state.address, partial(self._dial, port, client), tls=tls)
+
+
+async def relay(
+    request: web.Request, address: str, dial: Callable[[], Awaitable[socket.socket]], *, tls: bool
+) -> web.StreamResponse:
+    """Upgrade the request to the connection that `dial` opens. As upstream, the certificate is not verified."""
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            _, pod = await asyncio.get_running_loop().create_connection(
+                upgrade.Duplex, sock=await dial(), ssl=foreign_client(insecure=True) if tls else None,
+                server_hostname=address if tls else None,
+            )  # fmt: skip
+    except OSError as e:
+        text = str(e) if isinstance(e, ssl.SSLError) else os_text(e)
+        return web.Response(status=502, text=text or 'i/o timeout')
+    with contextlib.closing(pod):
+        await upgrade.join(await upgrade.take_over(request, [('Connection', 'Upgrade'), ('Upgrade', 'tcp')]), pod)
+    return upgrade.Upgraded()

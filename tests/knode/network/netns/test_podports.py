@@ -60,7 +60,7 @@ async def test_a_pod_answers_at_its_address_as_soon_as_it_listens(networks: PodN
     await until(lambda: len(side.ports) == 2)
     for port in (8080, 9090):
         client, heard = await asyncio.gather(a.do('accept', str(port), 'hello'), hear(A, port))
-        assert (client[0], heard) == (f'{PREFIX}.1', 'hello')
+        assert (client[0], heard) == ('169.254.1.1', 'hello')
     await a.do('close', '9090')
     await until(lambda: len(side.ports) == 1)
     await networks.remove(a.uid)

@@ -1,0 +1,59 @@
+"""The optional parts of the kernel that packet rules use: which ones are missing, and what replaces them.
+
+The kernel reports a missing part as ENOENT, without its name. So after a refusal each one is tried alone.
+Source of the names: net/netfilter/Kconfig. WSL2's kernel lacks NFT_SOCKET (arch/x86/configs/config-wsl).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from knode.network.netns import nft
+from knode.network.netns.netlink import Netlink
+
+TABLE = CHAIN = 'trial'
+NF_TABLES, SOCKET, FIB = 'CONFIG_NF_TABLES', 'CONFIG_NFT_SOCKET', 'CONFIG_NFT_FIB_IPV4'
+
+
+@dataclass(frozen=True, slots=True)
+class Features:
+    missing: frozenset[str] = frozenset()
+    """The build options of the parts that the kernel has refused."""
+
+    def to_socket(self) -> bytes:
+        """Matches packets for a socket that is bound to exactly their destination, not to a wildcard address."""
+        return nft.to_socket(iptables=SOCKET in self.missing)
+
+    def to_local(self) -> bytes:
+        """Matches packets whose destination is an address of this namespace."""
+        return nft.to_local(iptables=FIB in self.missing)
+
+    def explain(self, error: OSError) -> str:
+        return f'the kernel lacks {", ".join(sorted(self.missing))}' if self.missing else str(error)
+
+
+def examine(netlink: Netlink) -> Features:
+    """Try each part. netlink: a NETLINK_NETFILTER socket of a namespace of ours."""
+
+    def works(expression: bytes, kind: str = 'filter') -> bool:
+        chain = nft.base_chain(TABLE, CHAIN, nft.Hook.PREROUTING, 0, kind)
+        try:
+            nft.commit(netlink, nft.table(TABLE), chain, nft.rule(TABLE, CHAIN, expression), nft.no_table(TABLE))
+        except OSError:
+            return False
+        return True
+
+    if not works(nft.accept()):
+        return Features(frozenset({NF_TABLES}))
+    found = {
+        SOCKET: works(nft.to_socket()),
+        FIB: works(nft.to_local()),
+        'CONFIG_NFT_COMPAT with CONFIG_NETFILTER_XT_TARGET_NFQUEUE': works(nft.queue(1)),
+        'CONFIG_NFT_TPROXY': works(nft.protocol(6) + nft.tproxy(1)),
+        'CONFIG_NFT_CT': works(nft.tracked()),
+        'CONFIG_NFT_NUMGEN': works(nft.one_in(2)),
+        'CONFIG_NFT_NAT': works(nft.dnat('127.0.0.1', 1), 'nat'),
+    }
+    found['CONFIG_NETFILTER_XT_MATCH_SOCKET'] = found[SOCKET] or works(nft.to_socket(iptables=True))
+    found['CONFIG_NETFILTER_XT_MATCH_ADDRTYPE'] = found[FIB] or works(nft.to_local(iptables=True))
+    return Features(frozenset(name for name, present in found.items() if not present))

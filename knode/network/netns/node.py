@@ -1,0 +1,103 @@
+"""The network namespace of a node with `--pod-network private`.
+
+It is linked to the router as a pod is, at the first address of the node's podCIDR. So the routes, the carrier and the
+outlet of the node's pods serve it too. Pods with `hostNetwork` run in it, and the agent listens there for node ports,
+host ports and its own API. The holder keeps it while the agent restarts, and the agent while the holder restarts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+from collections.abc import Callable
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+from socket import AF_INET, SOCK_DGRAM, SOCK_STREAM, SocketKind
+from socket import socket as Socket  # the class has a method of that name
+from typing import NamedTuple
+
+from knode.network.netns.client import HolderClient
+from knode.network.netns.pool import Pool, Then, awaited
+from knode.node.errors import NetworkError
+
+
+class Private(NamedTuple):
+    """The settings of a node with a network of its own."""
+
+    name: str
+    address: Callable[[], str]
+    """Returns the node's address, which is empty while it has no podCIDR."""
+    pods: IPv4Network
+    services: IPv4Network
+
+
+class NodeNetwork:
+    def __init__(self, holder: HolderClient, settings: Private) -> None:
+        self._holder, self._settings, self.pods = holder, settings, settings.pods
+        self._namespace: int | None = None
+        self._registered = False
+        self._opening = asyncio.Lock()
+        self._pools = {kind: Pool(partial(self._fetch, kind)) for kind in (SOCK_STREAM, SOCK_DGRAM)}
+
+    @property
+    def address(self) -> str:
+        return self._settings.address()
+
+    def covers(self, address: str) -> bool:
+        """Whether the address is in the range of pods or Services. The machine's network may use it for others."""
+        try:
+            ip = IPv4Address(address)
+        except ValueError:
+            return False
+        return ip in self.pods or ip in self._settings.services
+
+    async def open(self) -> int:
+        """Find or create the namespace, and return a descriptor that stays ours. Raises NetworkError."""
+        async with self._opening:
+            if self._namespace is None or not self._registered:
+                if not self.address:
+                    raise NetworkError('the node has no podCIDR yet')
+                ours = [] if self._namespace is None else [self._namespace]
+                [self._namespace] = await self._holder.ask('node', ours, name=self._settings.name, address=self.address)
+                self._registered = True
+                for fd in ours:
+                    os.close(fd)
+            return self._namespace
+
+    async def register_again(self) -> None:
+        """Hand the namespace to a new holder. Raises NetworkError."""
+        self._registered = False
+        if self._namespace is not None:
+            await self.open()
+
+    def take(self, kind: SocketKind, then: Then) -> None:
+        """Call `then`, at once or soon, with a non-blocking socket of the namespace, or with None."""
+        self._pools[kind].take(then)
+
+    async def socket(self, kind: SocketKind) -> Socket:
+        """A non-blocking socket of the namespace, which reaches pods and Services. Raises NetworkError."""
+        return await awaited(self._pools[kind].take)
+
+    async def connect(self, host: str, port: int) -> Socket:
+        """Open a TCP connection from the namespace. Raises OSError."""
+        try:
+            sock = await self.socket(SOCK_STREAM)
+        except NetworkError as e:
+            raise OSError(errno.ENETUNREACH, str(e)) from e
+        try:
+            await asyncio.get_running_loop().sock_connect(sock, (host, port))
+        except BaseException:
+            sock.close()
+            raise
+        return sock
+
+    async def _fetch(self, kind: int, count: int) -> list[int]:
+        return await self._holder.sockets(AF_INET, kind, count=count, inside=await self.open())
+
+    def close(self) -> None:
+        for pool in self._pools.values():
+            pool.drain()
+        if self._namespace is not None:
+            os.close(self._namespace)
+            self._namespace = None

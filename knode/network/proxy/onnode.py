@@ -1,0 +1,53 @@
+"""A frontend in the network namespace of a private node. Its socket comes from the holder, so it may open later."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable
+
+from knode.network.netns.node import NodeNetwork
+from knode.network.proxy.lead import Lead
+from knode.network.proxy.model import Frontend
+from knode.network.proxy.sockets import listen_tcp, listen_udp
+from knode.network.proxy.tcp import TcpPort
+from knode.network.proxy.udp import UdpPort
+from knode.network.proxy.work import Work
+
+
+class NodePort:
+    def __init__(
+        self, node: NodeNetwork, frontend: Frontend, lead: Lead, work: Work, failed: Callable[[OSError], None]
+    ) -> None:
+        """failed: called later if the port cannot listen, unless it was closed before."""
+        self._frontend, self._lead, self._work, self._failed = frontend, lead, work, failed
+        self._port: TcpPort | UdpPort | None = None
+        self._closed = False
+        node.take(socket.SOCK_STREAM if frontend.protocol == 'TCP' else socket.SOCK_DGRAM, self._listen)
+
+    def follow(self, lead: Lead) -> None:
+        self._lead = lead
+        if self._port is not None:
+            self._port.follow(lead)
+
+    def close(self) -> None:
+        self._closed = True
+        if self._port is not None:
+            self._port.close()
+
+    def _listen(self, sock: socket.socket | None) -> None:
+        address = self._frontend.ip, self._frontend.port
+        try:
+            if sock is None:
+                raise OSError("the node's network is not available")
+            if self._closed:
+                sock.close()
+            elif self._frontend.protocol == 'TCP':
+                self._port = TcpPort(address, self._lead, self._work, listen_tcp(address, sock))
+            else:
+                self._port = UdpPort(address, self._lead, self._work, listen_udp(address, sock))
+        except OSError as e:
+            self._work.loop.call_soon(self._fail, e)
+
+    def _fail(self, error: OSError) -> None:
+        if not self._closed:
+            self._failed(error)
