@@ -56,6 +56,7 @@ def parse() -> argparse.Namespace:
         '--case', action='append', help='measure only this case, or with `all` this benchmark; may be repeated'
     )
     parser.add_argument('--vs', choices=('etcd',), help='measure a peer in the same run')
+    parser.add_argument('--against', type=Path, metavar='CHECKOUT', help='images only: compare with another checkout')
     parser.add_argument('--beside', type=int, default=0, metavar='N', help='run N busy loops meanwhile')
     parser.add_argument(
         '--plot', nargs='?', type=Path, const=Path('watch.svg'), metavar='FILE',
@@ -64,6 +65,8 @@ def parse() -> argparse.Namespace:
     args = parser.parse_args()
     if args.beside < 0 or any(value is not None and value <= 0 for value in (args.runs, args.seconds)):
         parser.error('--beside, --runs and --seconds take positive numbers')
+    if args.against and (args.name != 'images' or not (args.against / 'kctl').is_dir()):
+        parser.error('--against is an option of images, and names a checkout of Kubeling')
     if args.plot and args.name != 'watch':
         parser.error('--plot is an option of watch')
     if args.plot and not args.plot.parent.is_dir():
@@ -114,7 +117,9 @@ def main() -> int:
         return write_page(args)
     runs = args.runs or (1 if args.smoke or not peers else 3)
     cases = frozenset((args.name, case) for case in args.case) if args.case else None
-    settings = Settings(args.seconds or (0.3 if args.smoke else 4.0), runs, args.smoke, peers, cases)
+    settings = Settings(
+        args.seconds or (0.3 if args.smoke else 4.0), runs, args.smoke, peers, cases, against=args.against
+    )
     with busy_loops(args.beside):
         for name in NAMES if args.name == 'all' else (args.name,):
             importlib.import_module(f'bench.{name}').run(settings)

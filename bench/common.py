@@ -54,6 +54,8 @@ class Settings:
     results: list[Result] = field(default_factory=list)
     """What was measured, in order."""
     ours: Side = field(default_factory=lambda: Side('kubeling', 'kubeling', kstore))
+    against: Path | None = None
+    """Another checkout, whose clusters the benchmark of images compares with."""
 
     def wants(self, bench: str, case: str) -> bool:
         return self.cases is None or (bench, case) in self.cases

@@ -63,30 +63,30 @@ async def measure(lab: Lab, data: Path) -> None:
         for kind, image in images.items():
             await pods.run([f'{kind}-warm'], image)
         for kind, image in images.items():
-            before, cpu, began = _footprint_kib(data), processes_cpu_s(_processes(data)), now()
+            before, cpu, began = footprint_kib(data), processes_cpu_s(processes(data)), now()
             await pods.run([f'{kind}-{n}' for n in range(count)], image)
             figures[kind] = Figures({'wall_s': [now() - began]})
             await asyncio.sleep(settle_s)
-            figures[kind].add(cpu_s=processes_cpu_s(_processes(data)) - cpu)
-            figures[kind].add(**{f'{k}_kib_per_pod': (v - before[k]) / count for k, v in _footprint_kib(data).items()})
+            figures[kind].add(cpu_s=processes_cpu_s(processes(data)) - cpu)
+            figures[kind].add(**{f'{k}_kib_per_pod': (v - before[k]) / count for k, v in footprint_kib(data).items()})
     ours, plain = figures['image'], figures['process']
     ours.add(added_cpu_s=ours.median('cpu_s') - plain.median('cpu_s'))
     emit('images', f'{count} pods', ours, ('process pods', plain))
 
 
-def _processes(data: Path) -> set[psutil.Process]:
-    """The components, the detached holder of the pod networks, and their descendants."""
-    roots = [psutil.Process(json.loads(file.read_text())['pid']) for file in (data / 'run').glob('*-*.pid')]
+def processes(data: Path, role: str = '*') -> set[psutil.Process]:
+    """The components of a role, the detached holder of the pod networks, and their descendants."""
+    roots = [psutil.Process(json.loads(file.read_text())['pid']) for file in (data / 'run').glob(f'{role}-*.pid')]
     network = short_hash(min(load(data / 'kubeconfig', Env.real()).servers))
     roots += [p for p in psutil.process_iter(['cmdline']) if network in ' '.join(p.info['cmdline'] or ())]
     return {process for root in roots for process in (root, *root.children(recursive=True))}
 
 
-def _footprint_kib(data: Path) -> dict[str, float]:
+def footprint_kib(data: Path) -> dict[str, float]:
     """The cluster's memory and disk usage. Kernel memory is that of the whole machine, which must be quiet."""
     meminfo = dict(line.split(':') for line in Path('/proc/meminfo').read_text().splitlines())
     return {
-        'pss': sum(process.memory_full_info().pss for process in _processes(data)) / 1024,
+        'pss': sum(process.memory_full_info().pss for process in processes(data)) / 1024,
         'kernel': sum(int(meminfo[name].split()[0]) for name in KERNEL_MEMORY),
         'disk': usage(data / 'node-1')[0] / 1024,
     }

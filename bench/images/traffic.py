@@ -47,14 +47,23 @@ def nginx(directory: Path | str) -> list[str]:
     return [NGINX, '-e', 'stderr', '-p', str(directory), '-c', 'nginx.conf']
 
 
-async def measure(lab: Lab, data: Path) -> None:
+async def deploy(lab: Lab, data: Path) -> tuple[str, str]:
+    """Start the pods `server` and `client`, and return the server's address and its Service's, once they answer."""
     async with connected(data) as pods:
         spec = {'selector': {'name': 'server'}, 'ports': [{'port': PORT}]}
         made = await pods.client.create(SERVICES, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec})
         await pods.run(['server'], lab.image(web), nginx('/tmp'))
         await pods.run(['client'], lab.image(web))
         pod = (await pods.client.get(PODS, 'server', 'default'))['status']['podIP']
-    in_pod, service = partial(LocalCluster(data).kctl, 'exec', 'client', '--'), made['spec']['clusterIP']
+    service = made['spec']['clusterIP']
+    wait = f'until /bin/busybox wget -q -O - http://{service}:{PORT}/; do /bin/busybox usleep 100000; done'
+    LocalCluster(data).kctl('exec', 'client', '--', '/bin/busybox', 'sh', '-c', wait)
+    return pod, service
+
+
+async def measure(lab: Lab, data: Path) -> None:
+    pod, service = await deploy(lab, data)
+    in_pod = partial(LocalCluster(data).kctl, 'exec', 'client', '--')
     [port] = free_ports(1)
     paths = {
         'loopback': (_on_host, '127.0.0.1', port),
@@ -76,22 +85,28 @@ async def measure(lab: Lab, data: Path) -> None:
 
 def _compare(lab: Lab, mode: str, paths: dict[str, tuple[Run, str, int]]) -> None:
     figures = {name: Figures() for name in paths}
-    duration = f'-d{max(1, round(lab.settings.seconds))}s'
     for _ in range(lab.settings.runs):
-        for name, (run, host, port) in paths.items():
-            before = psutil.cpu_times()
-            output = run(WRK, '-t1', '-c16', duration, *MODES[mode], f'http://{host}:{port}/')
-            after = psutil.cpu_times()
-            found = re.search(r'([1-9]\d*) requests in.*Requests/sec: +([\d.]+)', output, re.DOTALL)
-            if found is None or 'Non-2xx' in output:
-                raise BenchError(f'{name}: {output}')
-            errors = sum(map(int, re.findall(r'(?:connect|read|write|timeout) (\d+)', output)))
-            spent = {kind: getattr(after, kind) - getattr(before, kind) for kind in after._fields}
-            spent['user'] += spent['nice']
-            cpu = {f'{kind}_us': 1e6 * spent[kind] / int(found[1]) for kind in ('user', 'system', 'softirq')}
-            figures[name].add(requests_per_s=float(found[2]), errors=errors, **cpu)
+        for name, path in paths.items():
+            figures[name].add(**load(lab, mode, *path))
     for name, measured in figures.items():
         emit('images', f'{name}, {mode}', measured, None if name == 'loopback' else ('loopback', figures['loopback']))
+
+
+def load(lab: Lab, mode: str, run: Run, host: str, port: int) -> dict[str, float]:
+    """The figures of one run of wrk."""
+    before = psutil.cpu_times()
+    output = run(
+        WRK, '-t1', '-c16', f'-d{max(1, round(lab.settings.seconds))}s', *MODES[mode], f'http://{host}:{port}/'
+    )
+    after = psutil.cpu_times()
+    found = re.search(r'([1-9]\d*) requests in.*Requests/sec: +([\d.]+)', output, re.DOTALL)
+    if found is None or 'Non-2xx' in output:
+        raise BenchError(output)
+    errors = sum(map(int, re.findall(r'(?:connect|read|write|timeout) (\d+)', output)))
+    spent = {kind: getattr(after, kind) - getattr(before, kind) for kind in after._fields}
+    spent['user'] += spent['nice']
+    cpu = {f'{kind}_us': 1e6 * spent[kind] / int(found[1]) for kind in ('user', 'system', 'softirq')}
+    return {'requests_per_s': float(found[2]), 'errors': errors, **cpu}
 
 
 def _on_host(*argv: str) -> str:

@@ -35,25 +35,27 @@ def cluster(*flags: str, **settings: str) -> Iterator[Path]:
     flags: of `kctl cluster up`. settings: variables for its components.
     """
     with directory() as data:
-        up(data, *flags, **settings)
+        up(data, *flags, checkout=ROOT, **settings)
         yield data
 
 
 @contextlib.contextmanager
-def directory() -> Iterator[Path]:
+def directory(checkout: Path = ROOT) -> Iterator[Path]:
     """A temporary data directory. Its cluster is stopped at the end."""
     with tempfile.TemporaryDirectory(prefix='kubeling-') as parent:
         data = Path(parent) / 'cluster'
         try:
             yield data
         finally:
-            subprocess.run([*KCTL, 'down', '--data-dir', str(data)], check=True, cwd=ROOT, stdout=subprocess.DEVNULL)
+            subprocess.run(
+                [*KCTL, 'down', '--data-dir', str(data)], check=True, cwd=checkout, stdout=subprocess.DEVNULL
+            )
 
 
-def up(data: Path, *flags: str, **settings: str) -> None:
+def up(data: Path, *flags: str, checkout: Path = ROOT, **settings: str) -> None:
     environment = {**os.environ, **OFFLINE, **settings}
     subprocess.run(
-        [*KCTL, 'up', '--data-dir', str(data), *flags], check=True, cwd=ROOT, env=environment, stdout=sys.stderr
+        [*KCTL, 'up', '--data-dir', str(data), *flags], check=True, cwd=checkout, env=environment, stdout=sys.stderr
     )
 
 
