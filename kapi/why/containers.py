@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from kapi.history.changes import Ref
-from kapi.why import images, probes
+from kapi.why import images, machine, probes
 from kapi.why.findings import Finding, Findings, ago, counted
 from kapi.why.inquiry import Inquiry
-from kapi.why.remedies import OUTPUTS, STARTS, advice_for
+from kapi.why.remedies import STARTS, advice_for
 from kcore.meta.objects import Obj, get_path, spec_of
 
 _EXIT_CODES = {
@@ -113,7 +113,8 @@ class Container:
         if lines == []:
             return replace(finding, details=[*finding.details, 'It has written no output.'])
         command = f'kctl logs {self._ref.name} -n {self._ref.namespace} -c {self._name}{" --previous" * previous}'
-        advice = [*finding.advice, advice_for(OUTPUTS, '\n'.join(lines or ())), f'Read its whole output: `{command}`.']
+        shared = machine.advice(self._reader, self._pod, lines or ())
+        advice = [*finding.advice, shared, f'Read its whole output: `{command}`.']
         return replace(finding, output=lines or (), advice=advice)
 
     async def _not_ready(self) -> Finding:

@@ -30,9 +30,11 @@ Sockets = list[tuple[str, int]]
 
 
 class Inquiry(Reader):
-    def __init__(self, agents: Agents, *sources: Any) -> None:
+    def __init__(self, agents: Agents, *sources: Any, private: bool) -> None:
         """`sources` are the arguments of `Reader`."""
         super().__init__(*sources)
+        self.private = private
+        """Whether the cluster has `--pod-network private`."""
         self.notes: list[str] = []
         """Why the explanation may be incomplete."""
         self.empty_peers: dict[Group, str] = {}

@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from kapi.history.changes import Ref
 from kapi.history.milestones import container_statuses, eviction_of
-from kapi.why import claims, generic, infrastructure, policies
+from kapi.why import claims, generic, infrastructure, machine, policies
 from kapi.why.containers import Container
 from kapi.why.findings import Finding, Findings, counted, events_of
 from kapi.why.inquiry import Inquiry
-from kapi.why.remedies import ENDINGS, HOST_PATH, SETUPS, advice_for
+from kapi.why.remedies import ENDINGS, SETUPS, advice_for
 from kapi.why.scheduling import unscheduled
 from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
 from kcore.meta.objects import (
@@ -56,7 +56,12 @@ def eviction(ref: Ref, obj: Obj) -> Finding | None:
 
 async def pod(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     surprises = generic.warnings(reader, ref, obj, _SURPRISES.__contains__)
-    for source in (_state(reader, ref, obj), surprises, policies.of_pod(reader, obj)):
+    for source in (
+        _state(reader, ref, obj),
+        surprises,
+        machine.of_ready_pod(reader, ref, obj),
+        policies.of_pod(reader, obj),
+    ):
         async for finding in source:
             yield finding
 
@@ -129,7 +134,7 @@ async def _on_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     events, statuses = await events_of(reader, obj), container_statuses(obj)
     found = [finding for status in statuses async for finding in Container(reader, ref, obj, status, events).findings()]
     if not found and status_of(obj).get('phase') == 'Pending' and not condition_is(obj, 'PodReadyToStartContainers'):
-        found = [_not_set_up(ref, obj, event) for event in events if event.get('reason') in _SETUP_FAILURES][:1]
+        found = [_not_set_up(reader, ref, obj, event) for event in events if event.get('reason') in _SETUP_FAILURES][:1]
     for finding in found:
         yield _missing_configuration(ref, obj, finding) or finding
     for gate in (g['conditionType'] for g in spec_of(obj).get('readinessGates') or ()):
@@ -138,12 +143,12 @@ async def _on_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
             yield Finding(ref, 'ReadinessGate', f'The pod waits for its readiness gate {gate}.', (), advice, 'waiting')
 
 
-def _not_set_up(ref: Ref, obj: Obj, event: Obj) -> Finding:
+def _not_set_up(reader: Inquiry, ref: Ref, obj: Obj, event: Obj) -> Finding:
     reason, said = event['reason'], event.get('message', '')
     what = 'the sandbox or the network' if reason == 'FailedCreatePodSandBox' else 'a volume'
     host_paths = (volume['name'] for volume in spec_of(obj).get('volumes') or () if 'hostPath' in volume)
     on_machine = 'hostPath type check' in said or any(f'volume "{name}"' in said for name in host_paths)
-    advice = HOST_PATH if on_machine else advice_for(SETUPS, said)
+    advice = machine.host_path(reader) if on_machine else advice_for(SETUPS, said)
     return Finding(ref, reason, f'The node cannot set up {what} of the pod.', [said], [advice])
 
 

@@ -78,10 +78,6 @@ SETUPS: Remedies = (
     (r'is not supported|are supported', 'Use emptyDir, a ConfigMap, a Secret, or a claim of the built-in class.'),
     (r'', FALLBACK),
 )
-HOST_PATH = (
-    "A hostPath is a path of the node's machine, and the agent uses it with its own user's rights. "
-    'Prepare the path there, or use a PersistentVolumeClaim, which needs no preparation.'
-)
 
 ENDINGS: Remedies = (
     (r'^DeadlineExceeded', 'Raise spec.activeDeadlineSeconds, or make the program finish sooner.'),
@@ -91,15 +87,6 @@ ENDINGS: Remedies = (
     (r'^SysctlForbidden', 'Remove that entry from securityContext.sysctls.'),
 )
 """The remedies for the reasons with which a node ends a pod."""
-
-OUTPUTS: Remedies = (
-    (
-        r'(?i)no private IP',
-        'Pods have addresses in 127.0.0.0/8 here, which this program does not choose by itself. '
-        'Pass it status.podIP as its advertise address, or turn its clustering off.',
-    ),
-)
-"""The remedies for the output of programs that fail here but not on other clusters."""
 
 
 def advice_for(remedies: Remedies, message: str | None) -> str:

@@ -72,7 +72,8 @@ async def _why(ctx: Context, path: str) -> Obj:
         node = server.cache.peek(Ref(NODES, '', name).key)
         return await server.kubelets.read(node.obj, route, params) if node else None
 
-    reader = Inquiry(agents, ctx.user, server.authz, server.cache, server.catalog, server.history)
+    private = bool(server.config.private_ranges)
+    reader = Inquiry(agents, ctx.user, server.authz, server.cache, server.catalog, server.history, private=private)
     return await explain(reader, await _object(ctx, reader, path))
 
 

@@ -100,3 +100,11 @@ async def test_the_proxied_application_gets_forwarding_headers(api: Any, prefix:
         '127.0.0.1',
     ]
     assert 'Impersonate-User' not in seen
+
+
+async def test_the_proxy_of_a_node_reaches_the_port_that_the_name_gives(api: Any, prefix: str) -> None:
+    port = prefix.removesuffix('/proxy').rpartition(':')[2]
+    status = {'addresses': [{'type': 'InternalIP', 'address': '127.0.0.1'}]}
+    await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}, 'status': status})
+    assert (await api.get(f'/api/v1/nodes/n:{port}/proxy/metrics')).json['target'] == '/metrics'
+    assert (await api.get('/api/v1/nodes/n:web/proxy/')).status == 400
