@@ -55,6 +55,7 @@ VERBS = {
     'run': 'kctl.verbs.run:command',
     'scale': 'kctl.verbs.scale:command',
     'server': 'kctl.verbs.server:command',
+    'shell': 'kctl.verbs.shell:command',
     'store': 'kctl.verbs.store:command',
     'token': 'kctl.verbs.token:command',
     'top': 'kctl.verbs.top:command',

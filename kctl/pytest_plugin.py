@@ -53,6 +53,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         '--kubeling-start', type=moment, metavar='TIME', help='Start of clusters with patch_time; default: now.'
     )
     group.addoption('--kubeling-pods', choices=('simulated', 'process'), help='Default kind of pods of the fixtures.')
+    group.addoption(
+        '--kubeling-pod-network', choices=('loopback', 'private'), help='Default pod network of the fixtures.'
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -96,9 +99,9 @@ def kubeling(_kubeling_processes: Any) -> Any:
 
 
 @pytest.fixture(scope='session')
-def _kubeling_processes() -> Iterator[Any]:
+def _kubeling_processes(pytestconfig: pytest.Config) -> Iterator[Any]:
     """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
-    with _testing().local_cluster() as made:
+    with _testing().local_cluster(pod_network=pytestconfig.getoption('kubeling_pod_network') or 'loopback') as made:
         yield made
 
 
@@ -128,6 +131,8 @@ def shared_cluster(
 def _entered(request: pytest.FixtureRequest, runner: Any, options: dict[str, Any]) -> Iterator[Any]:
     if (pods := request.config.getoption('kubeling_pods')) and not options.keys() & {'time', 'snapshot'}:
         options = {'pods': pods, **options}
+    if (network := request.config.getoption('kubeling_pod_network')) and 'snapshot' not in options:
+        options = {'pod_network': network, **options}
     with runner.portal(_testing().Cluster(**options)) as portal:
         yield portal
 
@@ -267,8 +272,9 @@ def pytest_runtest_makereport(
         if SEEDS.start:
             start = SEEDS.start.isoformat().replace('+00:00', 'Z')
             title, words = f'{title}, start {start}', [*words, f'--kubeling-start={start}']
-        if pods := item.config.getoption('kubeling_pods'):
-            words.append(f'--kubeling-pods={pods}')
+        for name in ('pods', 'pod-network'):
+            if value := item.config.getoption(f'--kubeling-{name}'):
+                words.append(f'--kubeling-{name}={value}')
         add = getattr(report.longrepr, 'addsection', lambda *section: report.sections.append(section))
         add(title, f'replay: {shlex.join(words)}')
     return report

@@ -162,7 +162,9 @@ def _simulated(layout: Layout) -> Iterator[Path]:
     logging.basicConfig(
         filename=layout.log('cluster'), level=logging.INFO, format='%(asctime)s %(name)s %(message)s', force=True
     )
-    with Cluster(nodes=layout.nodes, stores=layout.stores, time='real') as running:
+    ranges = {'api': {'service_cidr': layout.service_range}, 'manager': {'cluster_cidr': layout.pod_range}}
+    settings = ranges if layout.is_private else {}
+    with Cluster(nodes=layout.nodes, stores=layout.stores, time='real', settings=settings) as running:
         yield running.kubeconfig
 
 

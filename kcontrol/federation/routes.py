@@ -9,6 +9,7 @@ from ipaddress import IPv4Address
 from kcore.config import split_address
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.clusterset import CARRIER_ANNOTATION, Agent, Roster, moved, prefix_of
+from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of, status_of
 
 NODES_MAX = 100
@@ -91,7 +92,8 @@ def _address(node: Obj) -> str | None:
     found: dict[str, str] = {
         a['type']: a['address'] for a in status_of(node).get('addresses', ()) if _is_routed(a['address'])
     }
-    return found.get('ExternalIP') or found.get('InternalIP')
+    is_private = MACHINE_ANNOTATION in annotations_of(node)  # its InternalIP exists only inside its cluster
+    return found.get('ExternalIP') or (None if is_private else found.get('InternalIP'))
 
 
 def _is_routed(text: str) -> bool:

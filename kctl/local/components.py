@@ -129,6 +129,24 @@ def _private_flag(layout: Layout) -> dict[str, str]:
     return {'private-ranges': f'{layout.pod_range},{layout.service_range}'} if layout.is_private else {}
 
 
+def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
+    """Where the components besides the node agents listen."""
+    for component in everyone(layout):
+        if component.role not in ('node', 'simulator'):
+            yield layout.address(component.role, component.number)
+        if component.role == 'store':
+            yield layout.store_http(component.number)
+
+
+def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
+    return {
+        'kubeconfig': str(lay.pki / f'{SIMULATOR.name}.kubeconfig'),
+        'nodes': str(lay.simulated_nodes),
+        'number': str(n),
+        **({'taint': ''} if lay.nodes else {}),
+    }
+
+
 def _open_authority(folder: Path, env: Env, **names: str) -> Authority:
     from kctl.local.pki import Authority  # noqa: PLC0415 — a supervisor's forks would inherit `cryptography`
 
@@ -269,7 +287,7 @@ class Plan:
             case 'node':
                 flags = self._node_flags(n)
             case 'simulator':
-                flags = self._simulator_flags(n)
+                flags = _simulator_flags(self._layout, n)
             case 'coordinator':
                 flags = {'data-dir': str(self._layout.data)}
         return tuple(part for flag, value in flags.items() for part in (f'--{flag}', value) if part)
@@ -375,26 +393,9 @@ class Plan:
             **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
             **network.node_flags(lay),
             **_programs_flag(lay),
-            'reserved-addresses': ','.join(dict.fromkeys(map(join, self._listeners()))),
+            'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
             'volume-dir': os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or lay.data / 'persistent-volumes'),
-        }
-
-    def _listeners(self) -> Iterator[tuple[str, int]]:
-        """Where the components besides the node agents listen."""
-        for component in everyone(self._layout):
-            if component.role not in ('node', 'simulator'):
-                yield self._layout.address(component.role, component.number)
-            if component.role == 'store':
-                yield self._layout.store_http(component.number)
-
-    def _simulator_flags(self, n: int) -> dict[str, str]:
-        lay = self._layout
-        return {
-            'kubeconfig': str(lay.pki / f'{SIMULATOR.name}.kubeconfig'),
-            'nodes': str(lay.simulated_nodes),
-            'number': str(n),
-            **({'taint': ''} if lay.nodes else {}),
         }
 
     def _node_pair(self, n: int) -> tuple[Path, Path]:

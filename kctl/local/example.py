@@ -66,7 +66,8 @@ def _check_ports(name: str, objects: Iterable[Obj], layout: Layout) -> None:
                 probe.bind((address, port))
             except OSError:
                 raise ClusterError(
-                    f'example {name} needs port {port}, which is taken on all addresses{holder_of(port)}.'
+                    f'example {name} needs port {port}, which is taken on all addresses{holder_of(port)}. '
+                    "A cluster with --pod-network private does not need the machine's ports."
                 ) from None
 
 

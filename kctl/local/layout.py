@@ -54,6 +54,8 @@ STORES_MAX, NODES_MAX, APIS_MAX = 9, 200, 9
 API_PROCESSES_MAX = 64
 LOCALHOST = '127.0.0.1'
 CONFIG_FILE = 'kubeling.yaml'
+SHELL_VARIABLE = 'KUBELING_SHELL'
+"""Names the cluster's context inside `kctl shell`."""
 
 ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'load balancers': 192}
 """Owner → second octet of the first of its ADDRESS_BLOCKS."""

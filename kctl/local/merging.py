@@ -40,8 +40,8 @@ def merge(layout: Layout, env: Env) -> str:
         # The entry of a cluster whose data directory is gone may be replaced.
         if known not in (None, layout.pki / CA_FILE) and env.disk.exists(path.parent / str(known)):
             raise ClusterError(f'{path} has another cluster {layout.context}; choose a name with `up --name`.')
-        for section, entries in _entries(layout, env).items():
-            document[section] = _without(document.get(section), entries) + entries
+        for section, own in entries(layout, env).items():
+            document[section] = _without(document.get(section), own) + own
         document['current-context'] = layout.context
     return f'{path}: the current context is {layout.context}.'
 
@@ -55,13 +55,13 @@ def remove(layout: Layout, env: Env) -> None:
             continue
         if merged:
             with _changing(path, env) as document:
-                for section, entries in _entries(layout, env).items():
-                    document[section] = _without(document.get(section), entries)
+                for section, own in entries(layout, env).items():
+                    document[section] = _without(document.get(section), own)
                 if document.get('current-context') == layout.context:
                     document['current-context'] = ''
 
 
-def _entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
+def entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
     """The cluster's entries by section, without the short names that all clusters share."""
     document = _read(layout.kubeconfig, env)
     for entry in document['clusters']:
@@ -73,9 +73,9 @@ def _entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
     return {section: [e for e in document[section] if not _SHORT.fullmatch(e['name'])] for section in SECTIONS}
 
 
-def _without(entries: list[Obj] | None, others: list[Obj]) -> list[Obj]:
+def _without(present: list[Obj] | None, others: list[Obj]) -> list[Obj]:
     names = {e['name'] for e in others}
-    return [e for e in entries or () if e.get('name') not in names]
+    return [e for e in present or () if e.get('name') not in names]
 
 
 def _authority(document: Obj, layout: Layout) -> Path | None:

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from kctl.local.layout import LOOPBACK
 from kctl.testing.errors import CommandFailed
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
@@ -50,17 +51,20 @@ class LocalCluster:
 
 
 @contextlib.contextmanager
-def local_cluster(*, nodes: int = 1, stores: int = 1, flags: Sequence[str] = ()) -> Iterator[LocalCluster]:
+def local_cluster(
+    *, nodes: int = 1, stores: int = 1, pod_network: str = LOOPBACK, flags: Sequence[str] = ()
+) -> Iterator[LocalCluster]:
     """Start a cluster, and delete it at the end of the block.
 
-    flags:  further ones of `kctl cluster up`.
+    pod_network: as the option of `kctl cluster up`. The user's own default does not apply to tests.
+    flags:       further ones of `kctl cluster up`.
 
     Raises CommandFailed.
     """
     folder = temporary_directory()
     made = LocalCluster(folder / 'cluster')
     where = ('--data-dir', str(made.data))
-    shape = (f'--nodes={nodes}', f'--stores={stores}', '--with-parent')
+    shape = (f'--nodes={nodes}', f'--stores={stores}', f'--pod-network={pod_network}', '--with-parent')
     try:
         made.kctl('cluster', 'up', *where, *shape, *flags)
         yield made

@@ -22,6 +22,7 @@ class Shape:
     skip_idle: bool = True
     settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     patch_time: bool = False
+    pod_network: Literal['loopback', 'private'] = 'loopback'
 
     def __post_init__(self) -> None:
         problems = {
@@ -29,6 +30,7 @@ class Shape:
             f'stores must be from 1 to {STORES_MAX}, not {self.stores!r}': self.stores not in range(1, STORES_MAX + 1),
             f'time must be "virtual" or "real", not {self.time!r}': self.time not in {None, 'virtual', 'real'},
             f'pods must be "simulated" or "process", not {self.pods!r}': self.pods not in {'simulated', 'process'},
+            'pod_network must be "loopback" or "private"': self.pod_network not in {'loopback', 'private'},
             'pods="process" needs real time': self.pods == 'process' and (self.time == 'virtual' or self.start),
             'start needs a time zone': self.start and self.start.tzinfo is None,
             'controllers must be a list of names': isinstance(self.controllers, str),

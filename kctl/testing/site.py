@@ -19,12 +19,13 @@ from pydantic import ValidationError
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcore.config import Config, explain
+from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
 from kcore.contracts.simulation import USER as SIMULATOR
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env, RealClock
 from kcore.env.net import BACKLOG
 from kctl.local.credentials import Leaf
-from kctl.local.layout import LOCALHOST, TEST_PORT_BASE, Layout
+from kctl.local.layout import LOCALHOST, PRIVATE, TEST_PORT_BASE, ClusterError, Layout
 from kctl.local.pki import Authority
 from kctl.testing import deadlock
 from kctl.testing.errors import UsageError
@@ -133,6 +134,8 @@ class Site:
                 'cluster_signing_key_file': pki / 'ca.key',
             },
         }  # fmt: skip
+        if self._shape.pod_network == PRIVATE:
+            found['api-1']['service_cidr'], found['manager-1']['cluster_cidr'] = SERVICE_CIDR, CLUSTER_CIDR
         for n, name in enumerate(self._shape.node_names, 1):
             own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'listen': f'127.128.0.{n}:10250'}
             found[name] = {**simulated_machine.SETTINGS, **own}
@@ -140,7 +143,7 @@ class Site:
 
     def _of_processes(self, cleanup: ExitStack) -> dict[str, dict[str, Any]]:
         """Claims a block of loopback addresses, and takes the settings of `kctl cluster up`."""
-        from kctl.local import claims, components, places  # noqa: PLC0415 — Linux only
+        from kctl.local import claims, components, network, places  # noqa: PLC0415 — Linux only
 
         if not claims.SOCKETS.exists():
             raise UsageError('pods="process" needs Linux')
@@ -148,6 +151,10 @@ class Site:
         layout = Layout(
             self.folder, stores=1, nodes=nodes, managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)
         )
+        try:
+            network.require_namespaces(layout := network.chosen(layout, self._shape.pod_network, None, None))
+        except ClusterError as e:
+            raise UsageError(str(e)) from None
         with claims.turn():
             layout = places.choose(layout, env, movable=True)
             cleanup.enter_context(claims.held(layout, env))

@@ -30,13 +30,16 @@ from kctl.verbs.lib.clusters import (
     loaded,
     one_line_errors,
     programs_option,
+    require_outside,
 )
 from kctl.verbs.lib.machines import operations_in
 
 
 @click.group('cluster', cls=Verbs)
+@one_line_errors
 def command() -> None:
     """Start, stop and inspect a cluster of processes on this machine."""
+    require_outside()
 
 
 for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_run.run):

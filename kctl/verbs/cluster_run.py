@@ -40,11 +40,11 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
     not start. Example: kctl cluster run -- go test ./...
     """
     if pods == 'process' and not LINUX:
-        _fail(NO_CLUSTER, '--pods process needs Linux.')
+        fail(NO_CLUSTER, '--pods process needs Linux.')
     if pods == 'simulated' and shape['component_pods']:
-        _fail(NO_CLUSTER, '--component-pods needs --pods process.')
+        fail(NO_CLUSTER, '--component-pods needs --pods process.')
     if shutil.which(command[0], os.F_OK) is None:
-        _fail(NOT_FOUND, f'{command[0]}: command not found.')
+        fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():
         from kcore.env import Env  # noqa: PLC0415
         from kctl import throwaway  # noqa: PLC0415
@@ -60,11 +60,11 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
             try:
                 return foreground.run(command, environment, cluster.adopt)
             except OSError as e:
-                _fail(NOT_EXECUTABLE, f'cannot run {command[0]}: {e.strerror}.')
+                fail(NOT_EXECUTABLE, f'cannot run {command[0]}: {e.strerror}.')
     except (ClusterError, OSError) as e:
-        _fail(NO_CLUSTER, str(e))
+        fail(NO_CLUSTER, str(e))
 
 
-def _fail(code: int, text: str) -> NoReturn:
+def fail(code: int, text: str) -> NoReturn:
     print(f'kubeling: {text}', file=sys.stderr)
     raise SystemExit(code)

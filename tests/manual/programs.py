@@ -29,7 +29,7 @@ FOREIGN = {
     'installers, which need a network': {'apt-get', 'micromamba', 'npm', 'pip', 'venv'},
     'test runners, whose options depend on their plugins': {'pytest'},
     'programs that the quick tests do not have': {
-        'docker', 'etcdctl', 'kube-controller-manager', 'kube-scheduler', 'prometheus', 'schemathesis',
+        'docker', 'etcdctl', 'helm', 'kube-controller-manager', 'kube-scheduler', 'prometheus', 'schemathesis',
     },
 }  # fmt: skip
 """The programs whose arguments are not checked, by reason."""

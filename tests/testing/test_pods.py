@@ -102,3 +102,11 @@ async def test_a_stateful_set_gets_its_claims(shared_cluster):
     await shared_cluster.apply(obj('StatefulSet', 'db', 'apps/v1', spec=spec))
     await shared_cluster.eventually('sts/db', '{.status.readyReplicas}=3')
     assert len(await shared_cluster.eventually('pvc', 'Bound')) == 3
+
+
+@pytest.mark.kubeling(pod_network='private')
+async def test_a_private_cluster_gives_simulated_pods_and_services_private_addresses(cluster):
+    await cluster.apply(pod('p'), obj('Service', 'web', spec={'ports': [{'port': 80}]}))
+    await cluster.eventually('pod/p', 'Ready')
+    assert (await cluster.get('pod/p'))['status']['podIP'].startswith('10.244.')
+    assert (await cluster.get('service/web'))['spec']['clusterIP'].startswith('10.96.')

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 from collections.abc import Callable
@@ -15,7 +16,7 @@ from kcore import imports, log
 from kcore.env import Env
 from kcore.tasks import causes
 from kctl.local.images import Command
-from kctl.local.layout import CONFIG_FILE, ClusterError, Layout
+from kctl.local.layout import CONFIG_FILE, SHELL_VARIABLE, ClusterError, Layout
 from kctl.verbs.lib.session import Flags
 from kctl.verbs.lib.suggestions import Commands
 
@@ -169,6 +170,12 @@ def _sentence(e: BaseException) -> str:
     return (
         str(e) if isinstance(e, ClusterError | ClientError | JoinError | StoreError | StorageError | LogCorrupt) else ''
     )
+
+
+def require_outside() -> None:
+    """Raise ClusterError inside `kctl shell`, where the machine's own network is out of reach."""
+    if context := os.environ.get(SHELL_VARIABLE):
+        raise ClusterError(f'this command does not work inside the network of {context}; leave `kctl shell` first.')
 
 
 def loaded(data_dir: Path, env: Env) -> Layout:

@@ -403,3 +403,21 @@ def test_the_users_own_file_sets_the_defaults_of_new_clusters_only(kctl, tmp_pat
     assert ranges('--data-dir old') == ranges('--data-dir other --pod-network loopback') == []
     (tmp_path / 'kubeling/kubeling.yaml').write_text('nodes: 3')
     assert 'unknown key nodes; it may have pod-network' in kctl('cluster up').err
+
+
+@pytest.mark.parametrize(
+    ('start', 'line', 'said'),
+    [
+        ('', 'shell true', 'directly. `kctl shell` is for a cluster that was created with --pod-network private'),
+        (PRIVATE, 'shell true', 'does not run; `'),
+        (PRIVATE, 'shell --node node-3 true', 'the nodes of this machine are: node-1, node-2'),
+    ],
+)
+def test_a_shell_says_why_it_cannot_enter(kctl, machine, start, line, said):
+    assert kctl(f'cluster up --stores 1 {start}').flags
+    assert said in kctl(line).err
+
+
+def test_a_cluster_is_not_restarted_from_inside_its_network(kctl, monkeypatch):
+    monkeypatch.setenv('KUBELING_SHELL', 'kubeling-shop')
+    assert 'leave `kctl shell` first' in kctl('cluster restart').err

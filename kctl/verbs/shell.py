@@ -1,0 +1,46 @@
+"""`kctl shell [-- COMMAND]`: run a program of this machine inside the network of a private cluster."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from pathlib import Path
+
+import click
+
+from kcore import imports
+from kcore.env import Env
+from kctl.verbs.cluster_run import NOT_EXECUTABLE, NOT_FOUND, fail
+from kctl.verbs.lib.clusters import SHOWN_DATA_DIR, loaded, one_line_errors, require_outside
+
+
+@click.command('shell', context_settings={'allow_interspersed_args': False})
+@SHOWN_DATA_DIR
+@click.option('--node', help='The node whose address the program has. Default: the first of this machine.')
+@click.argument('program', nargs=-1, metavar='[COMMAND]...')
+@one_line_errors
+def command(data_dir: Path, node: str | None, program: tuple[str, ...]) -> None:
+    """Run COMMAND, or your shell, inside the network of a cluster with --pod-network private.
+
+    It runs as you and with your files, reaches pods and Services, and resolves their names. Its exit code is passed
+    on. Example: kctl shell -- curl http://web
+    """
+    with imports.quickly():
+        from kctl.local import shell  # noqa: PLC0415
+
+    require_outside()
+    layout = loaded(data_dir, env := Env.real())
+    shell.enter(layout, node, env)
+    variables = shell.environment(layout, os.environ, env)
+    if not program and sys.stdin.isatty():
+        print(f'This shell is inside the network of {layout.context}; `exit` leaves it.', file=sys.stderr, flush=True)
+    argv = program or (os.environ.get('SHELL') or '/bin/sh',)
+    for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
+        signal.signal(ignored_by_python, signal.SIG_DFL)
+    try:
+        os.execvpe(argv[0], argv, variables)  # noqa: S606 — the user's own command
+    except FileNotFoundError:
+        fail(NOT_FOUND, f'{argv[0]}: command not found.')
+    except OSError as e:
+        fail(NOT_EXECUTABLE, f'cannot run {argv[0]}: {e.strerror}.')
