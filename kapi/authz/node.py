@@ -9,7 +9,7 @@ NodeRestriction plugin. Source: plugin/pkg/auth/authorizer/node/{node_authorizer
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from kapi.authz.masters import ALLOW
 from kapi.authz.union import NO_OPINION, Attributes, Decision
@@ -49,6 +49,7 @@ RULES: dict[tuple[str, str], frozenset[str]] = {
     ('authorization.k8s.io', 'subjectaccessreviews'): frozenset({'create'}),
 }
 """The verbs that every node has, by group and resource. The NodeRestriction plugin limits what it writes."""
+CSI_SECRETS = ('nodeStageSecretRef', 'nodePublishSecretRef', 'nodeExpandSecretRef')
 GRAPH = frozenset({'secrets', 'configmaps', 'persistentvolumeclaims', 'persistentvolumes', 'serviceaccounts'})
 
 
@@ -65,16 +66,23 @@ class NodeGraph:
         self._seen = -1
         self._pods: dict[str, tuple[Ref, ...]] = {}
         self._refs: Counter[Ref] = Counter()
+        self._claims: dict[str, set[tuple[str, str]]] = {}
 
     def refers(self, ref: Ref) -> bool:
         self._catch_up()
         return self._refs[ref] > 0
+
+    def claims(self, node: str) -> Collection[tuple[str, str]]:
+        """The namespaces and names of the claims that a node's pods refer to."""
+        self._catch_up()
+        return self._claims.get(node, ())
 
     def _catch_up(self) -> None:
         pods = self._cache.resource(PODS)
         if self._seen < pods.history.floor:
             self._pods.clear()
             self._refs.clear()
+            self._claims.clear()
             for entry in pods.select(PODS):
                 self._put(entry.key, entry.glance())
         elif self._seen < self._cache.revision:
@@ -92,6 +100,12 @@ class NodeGraph:
         for ref in old:
             if not self._refs[ref]:
                 del self._refs[ref]
+        for node, resource, namespace, name in (*old, *new):
+            if resource == 'persistentvolumeclaims':
+                claims = self._claims.setdefault(node, set())
+                (claims.add if self._refs[node, resource, namespace, name] else claims.discard)((namespace, name))
+                if not claims:
+                    del self._claims[node]
         if new:
             self._pods[key] = new
         else:
@@ -135,6 +149,10 @@ class NodeAuthorizer:
             return ALLOW if own and a.verb in {'get', *WRITE} else _no(f'can only access CSINode "{node}"')
         if (a.group, a.resource) == (LOCALVOLUMES.group, LOCALVOLUMES.plural):
             return ALLOW if await self._serves(a, node) else _no(f'can only access LocalVolumes of node "{node}"')
+        if (a.group, a.full_resource, a.verb) == ('storage.k8s.io', 'volumeattachments', 'get'):
+            return (
+                ALLOW if await self._is_assigned(a, node) else _no(f'can only get VolumeAttachments of node "{node}"')
+            )
         verbs = RULES.get((a.group, a.full_resource), frozenset())
         return ALLOW if a.verb in verbs else NO_OPINION
 
@@ -142,8 +160,9 @@ class NodeAuthorizer:
         """Whether the request is a node's read of a LocalVolume assigned to it, or a write of that one's status."""
         if a.verb in {'list', 'watch'}:
             return _chosen_node(a.field_selector) == node
-        if (a.verb, a.subresource) not in {('get', ''), ('patch', 'status')}:
-            return False
+        return (a.verb, a.subresource) in {('get', ''), ('patch', 'status')} and await self._is_assigned(a, node)
+
+    async def _is_assigned(self, a: Attributes, node: str) -> bool:
         await self._cache.fresh()
         entry = self._cache.peek(f'/registry/{a.group}/{a.resource}/{a.name}')
         return entry is not None and spec_of(entry.obj).get('nodeName') == node
@@ -174,11 +193,22 @@ class NodeAuthorizer:
 
     def _has(self, node: str, resource: str, namespace: str, name: str) -> bool:
         if resource != 'persistentvolumes':
-            return self._graph.refers((node, resource, namespace, name))
+            direct = self._graph.refers((node, resource, namespace, name))
+            return direct or (resource == 'secrets' and {'namespace': namespace, 'name': name} in self._secrets(node))
         entry = self._cache.peek(f'/registry/persistentvolumes/{name}')
         claim = (spec_of(entry.obj).get('claimRef') if entry is not None else None) or {}
         ref = (node, 'persistentvolumeclaims', str(claim.get('namespace')), str(claim.get('name')))
         return self._graph.refers(ref)
+
+    def _secrets(self, node: str) -> Iterator[Obj]:
+        """The references to the Secrets that a node hands to the CSI drivers of its pods' PersistentVolumes."""
+        for namespace, name in self._graph.claims(node):
+            claim = self._cache.peek(f'/registry/persistentvolumeclaims/{namespace}/{name}')
+            volume = claim and self._cache.peek(f'/registry/persistentvolumes/{spec_of(claim.obj).get("volumeName")}')
+            spec = spec_of(volume.obj) if volume else {}
+            bound = spec.get('claimRef') or {}
+            if (bound.get('namespace'), bound.get('name')) == (namespace, name):
+                yield from filter(None, map((spec.get('csi') or {}).get, CSI_SECRETS))
 
 
 def _no(why: str) -> Decision:

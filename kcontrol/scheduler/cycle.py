@@ -28,14 +28,11 @@ from kcontrol.figures import (
     SCHEDULE_S,
 )
 from kcontrol.kinds import (
-    CSIDRIVERS,
-    CSINODES,
     CSISTORAGECAPACITIES,
     PODDISRUPTIONBUDGETS,
     REPLICATIONCONTROLLERS,
     STATEFULSETS,
     STORAGECLASSES,
-    VOLUMEATTACHMENTS,
 )
 from kcontrol.metrics import Metrics
 from kcontrol.scheduler.core import Bind, BindVolumes, Core, Decision, Failure
@@ -48,6 +45,8 @@ from kcore.backoff import Backoff
 from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
 from kcore.meta.gvk import (
+    CSIDRIVERS,
+    CSINODES,
     NAMESPACES,
     NODES,
     PERSISTENTVOLUMECLAIMS,
@@ -55,6 +54,7 @@ from kcore.meta.gvk import (
     PODS,
     REPLICASETS,
     SERVICES,
+    VOLUMEATTACHMENTS,
     Resource,
 )
 from kcore.meta.objects import Obj, annotations_of, get_condition, name_of, namespace_of, spec_of, status_of

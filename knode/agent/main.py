@@ -68,6 +68,7 @@ from knode.server.stats import StatsHandlers
 
 if TYPE_CHECKING:
     from knode.agent.join import Credentials  # takes `cryptography` in, which an agent with credentials has no use for
+    from knode.csi.volumes import CsiVolumes
 
 log = structlog.get_logger('knode.agent')
 
@@ -142,6 +143,14 @@ def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) ->
     return Platform(machine, drivers, images, checkpoints, log_directory=logs, node_root=root)
 
 
+def _csi_volumes(config: NodeConfig, client: Client, platform: Platform) -> CsiVolumes | None:
+    if platform.node_root is None:
+        return None
+    from knode.csi.volumes import CsiVolumes  # noqa: PLC0415 — only the private mode needs it
+
+    return CsiVolumes(config, client, platform.node_root)
+
+
 class Agent:
     """Builds and runs the parts of one node agent."""
 
@@ -195,6 +204,7 @@ class Agent:
         )  # fmt: skip
         cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
         self._logs = LogService(config, env, metrics.registry, warn)
+        self._csi = _csi_volumes(config, client, platform)
         host = Host(
             env, config.name, keeper.address, drivers, pool, platform.checkpoints, self._objects,
             self._mirrors, events, images, keeper.allocatable(), keeper.known_node,
@@ -203,7 +213,7 @@ class Agent:
             pod_dns=config.cluster_dns, pod_network=config.pod_network, store=self._volumes.store,
             node_network=networks.node if networks else None,
             logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
-            log_directory=platform.log_directory, node_root=platform.node_root,
+            log_directory=platform.log_directory, node_root=platform.node_root, csi=self._csi,
         )  # fmt: skip
         self._manager = PodManager(
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict
@@ -299,6 +309,8 @@ class Agent:
 
             components = ComponentPods(self._env, folder, self._config.name, self._keeper.address, self._mirrors)
             self._server.find_component, tasks['component pods'] = components.find, components.run
+        if self._csi is not None:
+            tasks |= {'csi plugins': self._csi.plugins.run, 'csi volumes': self._csi.run}
         if (path := self._config.pod_manifest_path) is None:
             self._manager.static.set(())
         else:

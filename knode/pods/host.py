@@ -31,6 +31,7 @@ from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT
 
 if TYPE_CHECKING:
+    from knode.csi.volumes import CsiVolumes
     from knode.runtime.node_root import NodeRoot
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
@@ -104,6 +105,7 @@ class Host:
     log_directory: LogDirectory | None = None
     node_root: NodeRoot | None = None
     """What host paths are resolved in, in the private mode."""
+    csi: CsiVolumes | None = None
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
 
     async def driver_for(self, pod: Obj) -> RuntimeDriver:

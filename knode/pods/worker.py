@@ -27,7 +27,7 @@ from knode.pods.lifecycle import Lifecycle
 from knode.pods.logs import collect_log, finish_logs, remove_logs
 from knode.pods.model import Action, CloseSandbox, Decision, OpenSandbox, Resize, Start, Stop, Verdict, View
 from knode.pods.paths import Paths
-from knode.pods.plan import decide
+from knode.pods.plan import decide, finished
 from knode.pods.probes.manager import Prober
 from knode.pods.pulls import Pulls
 from knode.pods.reporter import Reporter
@@ -205,6 +205,8 @@ class PodWorker:
         decision = decide(view := self.view())
         if decision.restarts:
             self.reporter.report(view, done=False)
+        if not view.sandbox and (self.state.ending or finished(view)):
+            await self._volumes.unpublish()
         starting = any(isinstance(a, OpenSandbox | Start) for a in decision.actions)
         if starting:
             await self._confinement.read_level()

@@ -77,6 +77,7 @@ async def test_directories_of_the_machine_appear_where_the_flag_puts_them(privat
     assert (shared / pods.namespace).read_text() == 'hello\n'
 
 
+@pytest.mark.needs('minutes')
 @pytest.mark.parametrize('kind', ['hostPath', 'local'])
 async def test_a_persistent_volume_lies_in_its_node_and_is_recycled_there(private_pods, tmp_path, kind):
     pods, name = private_pods, private_pods.namespace
@@ -102,7 +103,7 @@ async def test_a_persistent_volume_lies_in_its_node_and_is_recycled_there(privat
     await pods.client.delete(PERSISTENTVOLUMES, name)
 
 
-@pytest.mark.needs('mount')
+@pytest.mark.needs('mount', 'minutes')
 async def test_mounts_pass_between_the_pods_of_a_node_also_after_its_agent_was_killed(private_pods):
     pods, path = private_pods, f'/mnt/{private_pods.namespace}'
 

@@ -13,11 +13,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from kclient.errors import AlreadyExists
-from kcontrol.controllers.attachdetach.plan import attachment_name
 from kcontrol.controllers.bootstrap.reconcile import detached_signature
 from kcontrol.controllers.policystatus.reconcile import POLICIES
-from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS, CLUSTERROLES, STORAGECLASSES, VOLUMEATTACHMENTS
+from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS, CLUSTERROLES, STORAGECLASSES
 from kcontrol.scheduler.cycle import run_scheduler
+from kcore.contracts.csi import attachment_name
 from kcore.meta.gvk import (
     CONFIGMAPS,
     ENDPOINTS,
@@ -31,6 +31,7 @@ from kcore.meta.gvk import (
     SECRETS,
     SERVICEACCOUNTS,
     SERVICES,
+    VOLUMEATTACHMENTS,
 )
 from kcore.meta.objects import annotations_of, get_condition, get_path, labels_of, name_of
 from kcore.meta.times import format_time

@@ -12,9 +12,18 @@ import pytest
 
 from kcontrol.controllers.cronjob.plan import SCHEDULED_AT
 from kcontrol.controllers.horizontalpodautoscaler import metrics
-from kcontrol.kinds import CRONJOBS, HORIZONTALPODAUTOSCALERS, JOBS, VOLUMEATTACHMENTS
+from kcontrol.kinds import CRONJOBS, HORIZONTALPODAUTOSCALERS, JOBS
 from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, LAST_USED, TYPE
-from kcore.meta.gvk import DEPLOYMENTS, NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, SECRETS, SERVICEACCOUNTS
+from kcore.meta.gvk import (
+    DEPLOYMENTS,
+    NODES,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    PODS,
+    SECRETS,
+    SERVICEACCOUNTS,
+    VOLUMEATTACHMENTS,
+)
 from kcore.meta.objects import condition_is, deleting, get_condition, labels_of, name_of
 from kcore.meta.times import format_time, parse_time
 from tests.support.plane import Nodes, Plane, run_virtually

@@ -62,7 +62,7 @@ def _skeleton() -> tuple[Entry, ...]:
 @functools.cache
 def _tools() -> tuple[Entry, ...]:
     """The entries of the basic tools. Several names may lead to one program, so each is a link."""
-    names = (*TOOLS, 'mount') if shutil.which('mount') else TOOLS  # its tests declare that need
+    names = (*TOOLS, 'mount', 'umount') if shutil.which('mount') else TOOLS  # its tests declare that need
     places = {f'bin/{name}': os.path.realpath(shutil.which(name) or name) for name in names}
     programs = (replace(entry, mode=0o755) for entry in files(*places.values()))
     return *_skeleton(), *programs, *(link(name, place) for name, place in places.items() if place != f'/{name}')

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from kcontrol.controllers.podgc.plan import is_out_of_service
-from kcontrol.kinds import VOLUMEATTACHMENTS
 from kcontrol.volumes import claims_of
+from kcore.contracts.csi import attachment_name, unique_name
+from kcore.meta.gvk import VOLUMEATTACHMENTS
 from kcore.meta.objects import Obj, deleting, get_path, is_pod_finished, name_of, namespace_of, spec_of
 
 Lookup = Callable[[str], Obj | None]
 """A function that finds a claim by its key, or a volume by its name."""
-
-
-def attachment_name(driver: str, handle: str, node: str) -> str:
-    """The name of a VolumeAttachment. It follows from the content, so that creating it twice is harmless."""
-    return f'csi-{hashlib.sha256(f"{handle}{driver}{node}".encode()).hexdigest()}'
 
 
 def wanted(pods: Iterable[Obj], claim: Lookup, volume: Lookup, drivers: Mapping[str, Obj]) -> dict[str, Obj]:
@@ -131,4 +126,4 @@ def attached(node: str, attachments: Iterable[Obj], volume: Lookup) -> list[Obj]
 def node_name_of(volume: Obj) -> str:
     """What nodes call a CSI volume; empty for others."""
     source = get_path(volume, 'spec.csi')
-    return f'kubernetes.io/csi/{source["driver"]}^{source["volumeHandle"]}' if source else ''
+    return unique_name(source['driver'], source['volumeHandle']) if source else ''

@@ -19,10 +19,9 @@ from kcontrol.controllers.attachdetach.plan import (
     wanted,
 )
 from kcontrol.controllers.nodelifecycle.reconcile import by_node
-from kcontrol.kinds import CSIDRIVERS, VOLUMEATTACHMENTS
 from kcontrol.volumes import by_used_claim
 from kcore.contracts.localvolumes import claim_key
-from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
+from kcore.meta.gvk import CSIDRIVERS, NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, VOLUMEATTACHMENTS
 from kcore.meta.objects import Obj, condition_is, get_path, key_of, name_of, spec_of, status_of
 
 RETRY_S = 15.0

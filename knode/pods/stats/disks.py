@@ -66,7 +66,7 @@ class _Target:
     root: Path
     spec: Obj
     shim: int
-    """Pid of the process that sees the pod's volumes in memory; 0: there are none."""
+    """Pid of the process that sees the pod's volumes in memory, and those of CSI drivers; 0: there is none."""
     memory: frozenset[str]
     claims: Mapping[str, str]
     """The name of each volume's claim, by volume name."""
@@ -99,7 +99,7 @@ class Disks:
 def _target(state: PodState) -> _Target:
     secret = [str(p) for p in held.volume_paths(state) if held.reach(state, p)]
     memory = frozenset(Path(p).name for p in (*in_memory(state), *secret))
-    shim = state.handle.pid if state.handle is not None and memory and state.sandbox else 0
+    shim = state.handle.pid if state.handle is not None and state.sandbox else 0
     pod, spec = state.pod, state.pod['spec']
     wanted = {v['name']: claims.name_of(pod, v) for v in spec.get('volumes') or ()}
     return _Target(state.uid, state.paths.root, spec, shim, memory, {v: c for v, c in wanted.items() if c})
@@ -124,8 +124,9 @@ def _pod(node: Space, t: _Target) -> PodSpace:
         name, path = volume['name'], t.root / 'volumes' / volume['name']
         if name in t.claims:
             with contextlib.suppress(OSError):  # it is not mounted, or gone from the host
-                claimed[name] = t.claims[name], space(path)
-        elif 'hostPath' in volume:
+                seen = f'/proc/{t.shim}/root{os.readlink(path)}' if t.shim and path.is_symlink() else path
+                claimed[name] = t.claims[name], space(seen)
+        elif 'hostPath' in volume or 'csi' in volume:
             continue
         elif name in t.memory:
             with contextlib.suppress(OSError):  # it has just ended, or this agent may not look into it

@@ -23,7 +23,8 @@ from knode.node.errors import ClaimError, NodeError, ShimError, VolumeError, os_
 from knode.pods.host import Host
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
-from knode.pods.volumes import held
+from knode.pods.volumes import held, nesting, sharing
+from knode.pods.volumes.payload import Nested
 from knode.pods.volumes.tokens import Tokens
 from knode.pods.volumes.types.content import CONTENT_KINDS
 from knode.pods.volumes.types.table import TYPES
@@ -50,6 +51,7 @@ class Volumes:
         self._tokens = Tokens(host)
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
         self._sizes: dict[str, int] = {}
+        self._nested: dict[str, Nested] = {}
 
     def path(self, name: str) -> Path:
         return self._paths.volumes / name
@@ -58,6 +60,7 @@ class Volumes:
         """Set up the pod's volumes; idempotent. Raises VolumeError with the FailedMount event's text."""
         mounted, devices = (_used(pod, field) for field in ('volumeMounts', 'volumeDevices'))
         async with self._writing:
+            self._nested = nesting.mount_points(pod['spec'])
             for volume in pod['spec'].get('volumes') or ():
                 name = volume['name']
                 try:
@@ -113,7 +116,9 @@ class Volumes:
         return found
 
     async def _set_up(self, pod: Obj, spec: Obj) -> None:
-        volume = Volume(self._host, self._state, pod, spec, self._fetch, self._tokens, self._unwritten, self._sizes)
+        volume = Volume(
+            self._host, self._state, pod, spec, self._fetch, self._tokens, self._unwritten, self._sizes, self._nested
+        )
         if volume.type not in TYPES:
             raise VolumeError(f'volume type {volume.type} is not supported by this node')
         await TYPES[volume.type](volume)
@@ -128,13 +133,21 @@ class Volumes:
                     await self.stale.wait()
             periods = WATCHED_PERIODS if self._host.objects.is_watching(self._changeable()) else 1
             old = clock.monotonic() >= refreshed_at + periods * period_s
-            due = self.stale.is_set() or old or not complete or not self._tokens.due_in_s()
+            due = self.stale.is_set() or old or not complete or self._republished() or not self._tokens.due_in_s()
             self.stale.clear()
             lost = self._made and any(p.is_symlink() and not p.exists() for p in held.volume_paths(self._state))
             if self._made and (due or lost):
                 refreshed_at, complete = clock.monotonic(), await self.refresh(self._state.pod)
             if lost and complete:
                 await self._after_loss()
+
+    def _republished(self) -> set[str]:
+        """The names of the volumes whose CSI driver wants to publish them again and again."""
+        uses = self._host.csi.of_pod(self._state.uid) if self._host.csi is not None and self._made else ()
+        if not (targets := {use.target for use in uses if use.republish}):
+            return set()
+        names = (volume['name'] for volume in self._state.pod['spec']['volumes'])
+        return {name for name in names if sharing.in_node(self._host, self._state, name) in targets}
 
     async def _after_loss(self) -> None:
         """Restart the containers whose volumes in memory were deleted: their mounts still lead to the old files."""
@@ -160,8 +173,9 @@ class Volumes:
         """
         complete = True
         async with self._writing:
+            self._nested, republished = nesting.mount_points(pod['spec']), self._republished()
             for volume in pod['spec'].get('volumes') or ():
-                if not any(k in volume for k in CONTENT_KINDS):
+                if not any(k in volume for k in CONTENT_KINDS) and volume['name'] not in republished:
                     continue
                 try:
                     await self._set_up(pod, volume)
@@ -171,6 +185,22 @@ class Volumes:
             if self._made:
                 self._follow()
         return complete
+
+    async def unpublish(self) -> None:
+        """Have CSI drivers unmount the volumes of a pod that has ended.
+
+        Raises VolumeError, so that the pod's deletion waits, unless the API has forgotten the pod already.
+        """
+        if self._host.csi is None or not self._host.csi.of_pod(self._state.uid):
+            return
+        self.release()
+        try:
+            async with self._writing:
+                await self._host.csi.unpublish(self._state.uid)
+        except VolumeError as e:
+            if not self._state.removed:
+                self._host.emit(self._state.pod, 'Warning', 'FailedUnMount', str(e))
+                raise
 
     async def remove(self) -> None:
         """Remove the pod's volumes. Host paths are unlinked first, so that nothing outside its directory is deleted."""

@@ -67,17 +67,16 @@ def write(directory: Path, payload: Payload, stamp: str, *, gid: int | None = No
         return False
     if not old:
         directory.mkdir(mode=0o755, parents=True, exist_ok=True)
-    fresh = f'..{stamp}'
+    fresh, draft = f'..{stamp}', directory / '..data_tmp'
     os.mkdir(directory / fresh, 0o755)
     try:
         for name, file in wanted.items():
             _write(f'{directory}/{fresh}/{check_path(name)}', file, gid)
+        draft.unlink(missing_ok=True)
+        os.symlink(fresh, draft)
     except (OSError, VolumeError):  # the disk is full: the next try must find no less room than this one
         shutil.rmtree(directory / fresh, ignore_errors=True)
         raise
-    draft = directory / '..data_tmp'
-    draft.unlink(missing_ok=True)
-    os.symlink(fresh, draft)
     os.replace(draft, directory / '..data')
     _link(directory, payload, nested)
     for name in os.listdir(directory):  # the version before, and what an interrupted write has left

@@ -1,11 +1,11 @@
 """Real mount paths for a program of this machine, in a mount namespace of its own.
 
 A bind mount needs something to be mounted on. Where a mount path does not exist on the host, its deepest existing
-ancestor is covered by a tmpfs that shows the same entries and has room for the missing ones; the host itself is never
-written to. Directories, files and the devices of every container are bound from the original; what else there is (a
-hundred devices in /dev, sockets in /run) leads there by a link, since each mount costs as much as ten links. A pod with
-volumes in memory has one more namespace, its shim's, in which they are mounted: its containers inherit them, and they
-go with its last process.
+ancestor is covered by a tmpfs that shows the same entries and has room for the missing ones; the host is written to
+only inside a writable volume. Directories, files and the devices of every container are bound from the original; what
+else there is (a hundred devices in /dev, sockets in /run) leads there by a link, since each mount costs as much as ten
+links. A pod with volumes in memory has one more namespace, its shim's, in which they are mounted: its containers
+inherit them, and they go with its last process.
 Source: mount_namespaces(7).
 """
 
@@ -63,7 +63,7 @@ def is_key(path: str) -> bool:
 
     An update deletes the file behind the link, and any mount on it. So a file is mounted on the link itself.
     """
-    return os.access(path, os.F_OK) and os.path.islink(path) and '..data' in os.readlink(path).split('/')
+    return os.access(path, os.F_OK) and os.path.islink(path) and '..data' in os.readlink(path) and os.path.isfile(path)
 
 
 def mount_all(
@@ -83,17 +83,18 @@ def mount_all(
         kernel.mount('proc', '/proc', 'proc', MS_NOSUID | MS_NODEV | MS_NOEXEC)
     covers: set[int] = set()
     targets: dict[int, str] = {}
+    mounted: set[str] = set()
     for n in sorted(range(len(mounts)), key=lambda n: len(os.path.normpath(mounts[n]['target']))):
         target, directory = mounts[n]['target'], stat.S_ISDIR(os.fstat(trees[n]).st_mode)
         if directory or not is_key(target):
             there, missing = _find(target)
-            in_volume = any(f'{there}/'.startswith(f'{outer}/') for outer in targets.values())
-            if missing and not (in_volume and os.access(there, os.W_OK)) and os.stat(there).st_dev not in covers:
+            if missing and os.stat(there).st_dev not in covers and not _is_in_writable_volume(there, mounted):
                 covers.add(_cover(there, staging))
             target = _make_room(there, missing, directory)
         kernel.attach_tree(trees[n], target)
         os.close(trees[n])
         targets[n] = target
+        mounted.add(target)
     for n, target in targets.items():
         if is_sealed_last(mounts[n]):
             kernel.set_read_only(target, value=True, recursive=False)
@@ -103,6 +104,13 @@ def mount_all(
             kernel.set_read_only(target, value=False, recursive=True)
         for n, target in targets.items():  # outer ones first
             kernel.set_read_only(target, value=mounts[n]['read_only'], recursive=True)
+
+
+def _is_in_writable_volume(path: str, volumes: set[str]) -> bool:
+    above = path
+    while above and above not in volumes:
+        above = above.rpartition('/')[0]
+    return bool(above) and os.access(path, os.W_OK)
 
 
 def _find(target: str) -> tuple[str, list[str]]:

@@ -56,6 +56,30 @@ async def test_a_node_reads_only_the_objects_that_its_pods_refer_to(nodes: Any) 
     assert (await one.put(f'{CORE}/secrets/sa', {'metadata': {'name': 'sa'}})).status == 403
 
 
+async def test_a_node_reads_the_attachments_and_secrets_of_its_own_csi_volumes(nodes: Any, api: Any) -> None:
+    one, two = nodes
+    modes, attachments = {'accessModes': ['ReadWriteOnce']}, '/apis/storage.k8s.io/v1/volumeattachments'
+    csi = {
+        'driver': 'd', 'volumeHandle': 'h', 'nodeStageSecretRef': {'name': 'free', 'namespace': 'default'},
+        'controllerPublishSecretRef': {'name': 'sb', 'namespace': 'default'},
+    }  # fmt: skip
+    volume = {'csi': csi, 'capacity': {'storage': '1'}, 'claimRef': {'namespace': 'default', 'name': 'own'}}
+    await api.post('/api/v1/persistentvolumes', {'metadata': {'name': 'v'}, 'spec': modes | volume})
+    for name, node in (('own', 'n1'), ('forged', 'n2')):
+        claim = modes | {'volumeName': 'v', 'resources': {'requests': {'storage': '1'}}}
+        await api.post(f'{CORE}/persistentvolumeclaims', {'metadata': {'name': name}, 'spec': claim})
+        volumes = [{'name': 'v', 'persistentVolumeClaim': {'claimName': name}}]
+        assert (await api.post(f'{CORE}/pods', pod(name, node, volumes=volumes))).status == 201
+    attachment = {'attacher': 'd', 'nodeName': 'n1', 'source': {'persistentVolumeName': 'v'}}
+    await api.post(attachments, {'metadata': {'name': 'a'}, 'spec': attachment})
+    paths = (f'{CORE}/secrets/free', f'{attachments}/a', attachments)
+    assert [(await one.get(path)).status for path in (*paths, f'{CORE}/secrets/sb')] == [200, 200, 403, 403]
+    assert [(await two.get(path)).status for path in paths] == [403] * 3
+    await api.delete(f'{CORE}/pods/own?gracePeriodSeconds=0')
+    await api.get(f'{CORE}/pods')
+    assert (await one.get(f'{CORE}/secrets/free')).status == 403
+
+
 async def test_a_nodes_access_to_an_object_ends_with_the_pod_that_refers_to_it(nodes: Any, api: Any) -> None:
     one, _ = nodes
     assert (await one.get(f'{CORE}/secrets/sa')).status == 200

@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-import contextlib
-import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcore.contracts.localvolumes import SIMULATED, store_of
-from kcore.meta.objects import get_path, name_of
-from knode.localvolumes.store import perform
+from kcore.meta.objects import name_of
 from knode.node.errors import VolumeError
 from knode.pods.volumes import claims
+from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
+from knode.pods.volumes.types.groups import apply_group
 from knode.pods.volumes.types.host_path import MISSING, mount, of_machine
 from knode.pods.volumes.types.volume import Volume
 
 if TYPE_CHECKING:
-    from knode.runtime.node_root import NodeRoot, Opened
+    from knode.runtime.node_root import NodeRoot
 
 
 async def claim(volume: Volume) -> None:
@@ -29,6 +28,8 @@ async def claim(volume: Volume) -> None:
         await mount(volume, {'path': f'/.volumes/{name}'})
     elif store_of(found) == SIMULATED:
         await empty_dir(volume)
+    elif 'csi' in spec:
+        await csi(volume, found)
     elif 'hostPath' in spec:
         await mount(volume, spec['hostPath'])
     elif 'local' in spec and volume.host.node_root is not None and not store_of(found):
@@ -41,7 +42,7 @@ async def claim(volume: Volume) -> None:
         await apply_group(volume, path)
         volume.lead_to(of_machine(Path(path), 'Directory'))
     else:
-        raise VolumeError(f'persistent volume "{name}": only hostPath and local are supported by this node')
+        raise VolumeError(f'persistent volume "{name}": only hostPath, local and csi are supported by this node')
 
 
 async def _local_of_node(volume: Volume, root: NodeRoot, name: str, path: str) -> None:
@@ -53,26 +54,3 @@ async def _local_of_node(volume: Volume, root: NodeRoot, name: str, path: str) -
             f'path "{path}" of persistent volume "{name}" does not exist on this node. {MISSING}'
         ) from None
     volume.lead_to(root.outside(found.path))
-
-
-async def apply_group(volume: Volume, path: str, opened: Opened | None = None) -> None:
-    """Apply `fsGroup` to a directory. opened: the same, if it lies in the node's root.
-
-    Upstream skips a volume that another pod has mounted (pkg/volume/local); we do only if its root matches.
-    """
-    wishes = get_path(volume.pod, 'spec.securityContext') or {}
-    if 'fsGroup' not in wishes or volume.source.get('readOnly'):
-        return
-    always = wishes.get('fsGroupChangePolicy') != 'OnRootMismatch' and not _is_mounted(volume, path)
-    call = 'give_to_group', opened.pinned if opened else path, wishes['fsGroup'], always
-    (result,) = await perform(call, fds=[opened.fd] if opened else [])
-    if 'error' in result:
-        raise VolumeError(f'applyFSGroup failed: {result["error"]}')
-
-
-def _is_mounted(volume: Volume, path: str) -> bool:
-    for other in volume.state.paths.root.parent.glob('*/volumes/*'):
-        with contextlib.suppress(OSError):  # not a link
-            if os.readlink(other) == path:
-                return True
-    return False

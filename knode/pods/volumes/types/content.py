@@ -20,7 +20,6 @@ from knode.pods.volumes.payload import File
 from knode.pods.volumes.types.volume import Volume
 
 DEFAULT_MODE = 0o644
-PATH_MAX = 4096
 CONTENT_KINDS = ('configMap', 'secret', 'downwardAPI', 'projected')
 POD_BYTES_MAX, FILE_BYTES_MIN = 64 << 20, 4096
 """Size limit of all such volumes of a pod, counting each file as at least a page.
@@ -38,35 +37,13 @@ async def content(volume: Volume) -> None:
             raise VolumeError(f"the pod's ConfigMap, Secret and projected volumes exceed {POD_BYTES_MAX >> 20} MiB")
         files |= found
     volume.sizes[name] = size
-    stamp, nested = volume.host.env.new_uid(), _nested(volume.pod['spec'], name)
+    stamp, nested = volume.host.env.new_uid(), volume.nested.get(name, payload.FLAT)
     write = partial(payload.write, payload=files, stamp=stamp, gid=volume.gid, nested=nested)
     volume.unwritten.pop(volume.path, None)
     if home := _in_memory(volume, volume.path) if volume.type in held.KINDS else volume.path:
         await volume.host.env.disk.sync_soon(write, home)
     else:
         volume.unwritten[volume.path] = write
-
-
-def _nested(spec: Obj, name: str) -> payload.Nested:
-    """The mount points that the pod's containers need directly in the volume `name`."""
-    host_paths = {v['name'] for v in spec['volumes'] if 'hostPath' in v}
-    directories, unknown = set[str](), set[str]()
-    for container, _ in containers_of(spec):
-        mounts = {os.path.normpath('/' + m['mountPath'].lstrip('/')): m for m in container.get('volumeMounts') or ()}
-        for path, inner in mounts.items():
-            if len(path) > PATH_MAX:  # the container fails to start
-                continue
-            outer = os.path.dirname(path)
-            while outer not in mounts and outer != '/':
-                outer = os.path.dirname(outer)
-            point = path[len(outer) + 1 :]
-            if outer != '/' and mounts[outer]['name'] == name and not (_is_part(mounts[outer]) or point[:2] == '..'):
-                (unknown if _is_part(inner) or inner['name'] in host_paths else directories).add(point)
-    return payload.Nested(frozenset(directories), frozenset(unknown))
-
-
-def _is_part(mount: Obj) -> bool:
-    return bool(mount.get('subPath') or mount.get('subPathExpr'))
 
 
 def _in_memory(volume: Volume, path: Path) -> Path | None:

@@ -96,7 +96,7 @@ def _mode(path: Path) -> int:
 
 
 def _check(path: str, kind: str, mode: int, advice: str = '') -> None:
-    if kind and not HOST_KINDS[kind][0](mode):
+    if kind in HOST_KINDS and not HOST_KINDS[kind][0](mode):
         raise VolumeError(f'hostPath type check failed: {path} is not {HOST_KINDS[kind][1]}{advice}')
 
 

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from knode.pods.volumes.types.claim import claim
 from knode.pods.volumes.types.content import CONTENT_KINDS, content
+from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
 from knode.pods.volumes.types.host_path import host_path
 from knode.pods.volumes.types.volume import Volume
@@ -16,5 +17,6 @@ TYPES: dict[str, Callable[[Volume], Awaitable[None]]] = {
     'hostPath': host_path,
     'persistentVolumeClaim': claim,
     'ephemeral': claim,
+    'csi': csi,
 }
 """The set-up function of each type. Each is idempotent, and raises VolumeError or OSError with the FailedMount text."""

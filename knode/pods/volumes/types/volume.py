@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,6 +12,7 @@ from kcore.meta.objects import Obj
 from knode.node.linux.userns import Ids
 from knode.pods.host import Host
 from knode.pods.state import PodState
+from knode.pods.volumes.payload import Nested
 from knode.pods.volumes.tokens import Tokens
 
 
@@ -29,6 +30,8 @@ class Volume:
     """For each volume that waits for a sandbox to hold it, by path: a function that writes its files to a directory."""
     sizes: dict[str, int]
     """Bytes of the pod's volumes that are made of API objects, by name."""
+    nested: Mapping[str, Nested]
+    """The mount points inside the pod's volumes, by name."""
 
     @property
     def type(self) -> str:

@@ -1,0 +1,188 @@
+"""The plugin watcher: registers the CSI drivers whose sockets lie in `plugins_registry`, and lists them in the API.
+
+Source: pkg/kubelet/pluginmanager, pkg/volume/csi/csi_plugin.go, pkg/volume/csi/nodeinfomanager.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import stat
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn
+
+import structlog
+
+from kclient.api import Client
+from kclient.errors import ClientError, Forbidden, Invalid, NotFound
+from kcore.backoff import Backoff
+from kcore.meta.gvk import CSINODES, NODES
+from kcore.meta.objects import Obj, annotations_of, get_path, labels_of, uid_of
+from knode.csi import protocol
+from knode.csi.protocol import NODE, REGISTRATION, NodeInfo
+from knode.node.errors import NodeError, VolumeError
+from knode.node.linux.inotify import DirectoryWatch
+from knode.runtime.node_root import KUBELET, NodeRoot
+
+log = structlog.get_logger('knode.csi')
+
+REGISTRY = f'{KUBELET}/plugins_registry'
+NODE_IDS = 'csi.volume.kubernetes.io/nodeid'
+CALL_TIMEOUT_S = 10.0
+RETRY_BASE_S, RETRY_CAP_S = 0.1, 30.0
+POLL_S = 1.0
+"""The interval between scans where the kernel gives no inotify instance."""
+COUNT_MAX = (1 << 31) - 1
+Socket = tuple[str, int, int]
+"""The name, inode and time of a socket, by which a new one of the same name is noticed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Driver:
+    name: str
+    endpoint: str
+    capabilities: frozenset[int]
+
+
+class Plugins:
+    def __init__(self, node: str, client: Client, root: NodeRoot) -> None:
+        self._node, self._client, self._root = node, client, root
+        self._sockets: dict[Socket, Driver | None] = {}
+        """The driver behind each socket that has answered, oldest first; None for a refused plugin."""
+        self._scanned = asyncio.Event()
+        self._listed = False
+        """Whether the API is known to list no driver that has gone."""
+
+    async def driver(self, name: str) -> Driver:
+        """A registered driver; the newest if it has several sockets. Raises VolumeError."""
+        if self._root.used.is_set():  # a new agent first meets the plugins that are running
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._scanned.wait(), CALL_TIMEOUT_S)
+        for found in reversed(self._sockets.values()):
+            if found is not None and found.name == name:
+                return found
+        raise VolumeError(f'driver name {name} not found in the list of registered CSI drivers')
+
+    async def run(self) -> NoReturn:
+        """Follow the directory of sockets, once a pod has used the node's root."""
+        await self._root.used.wait()
+        directory, backoff = self._root.outside(REGISTRY), Backoff(RETRY_BASE_S, RETRY_CAP_S, self._client.env.rng)
+        if not self._client.env.disk.exists(directory):
+            await self._root.make_directory(REGISTRY)
+        with contextlib.ExitStack() as stack:
+            try:
+                changed, idle_s = stack.enter_context(DirectoryWatch(directory)).changed, RETRY_CAP_S
+            except OSError:
+                changed, idle_s = asyncio.Event(), POLL_S
+            while True:
+                changed.clear()
+                pause_s = idle_s if await self._sync(_sockets_in(directory)) else min(idle_s, backoff.next())
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(changed.wait(), pause_s)
+                    backoff.reset()
+
+    async def _sync(self, sockets: list[Socket]) -> bool:
+        """Register the new sockets, and drop the drivers of those that have gone. False if something has failed."""
+        for gone in self._sockets.keys() - sockets:
+            log.info('plugin has gone', socket=gone[0])
+            del self._sockets[gone]
+            self._listed = False
+        complete = True
+        for socket in (s for s in sockets if s not in self._sockets):
+            try:
+                await self._meet(socket)
+            except (NodeError, ClientError) as e:
+                log.warning('plugin not registered', socket=socket[0], err=str(e))
+                complete = False
+        self._scanned.set()
+        if not self._listed:
+            names = {driver.name for driver in self._sockets.values() if driver}
+            await self._list(lambda entry: entry['name'] in names)
+            self._listed = True
+        return complete
+
+    async def _meet(self, socket: Socket) -> None:
+        """Register a plugin, and tell it the outcome. node-driver-registrar exits if it is refused."""
+        path, driver, refusal = f'{REGISTRY}/{socket[0]}', None, ''
+        info = protocol.plugin_info(await self._call(path, f'{REGISTRATION}GetInfo'))
+        try:
+            driver = await self._register(info, info.endpoint or path)
+        except (VolumeError, Invalid, Forbidden) as e:
+            refusal = f'RegisterPlugin error -- plugin registration failed with err: {e}'
+            log.warning('plugin refused', socket=socket[0], err=str(e))
+        self._sockets[socket] = driver
+        status = protocol.encode((1, int(not refusal)), (2, refusal))
+        await self._call(path, f'{REGISTRATION}NotifyRegistrationStatus', status)
+
+    async def _register(self, info: protocol.PluginInfo, endpoint: str) -> Driver:
+        if info.kind != 'CSIPlugin':
+            raise VolumeError(f'no handler registered for plugin type: {info.kind}')
+        if not any(version.removeprefix('v').startswith('1.') for version in info.versions):
+            raise VolumeError(f'none of the versions {list(info.versions)} of CSI driver {info.name} is supported')
+        node = protocol.node_info(await self._call(endpoint, f'{NODE}NodeGetInfo'))
+        capabilities = protocol.capabilities(await self._call(endpoint, f'{NODE}NodeGetCapabilities'))
+        await self._label(node.topology)
+        entry = entry_of(info.name, node)
+        await self._list(lambda other: other['name'] != info.name or _essence(other) == _essence(entry))
+        await self._list(lambda _: True, entry)  # in a second step, because an entry is immutable
+        log.info('plugin registered', driver=info.name, endpoint=endpoint)
+        return Driver(info.name, endpoint, capabilities)
+
+    async def _call(self, endpoint: str, method: str, request: bytes = b'') -> bytes:
+        return await protocol.call(self._root, endpoint, method, request, CALL_TIMEOUT_S)
+
+    async def _label(self, topology: Mapping[str, str]) -> None:
+        labels = labels_of(await self._client.get(NODES, self._node))
+        for key, value in topology.items():
+            if labels.get(key, value) != value:
+                raise VolumeError(
+                    f'detected topology value collision: driver reported "{key}":"{value}" '
+                    f'but existing label is "{key}":"{labels[key]}"'
+                )
+        if topology.keys() - labels.keys():
+            await self._client.patch(NODES, self._node, {'metadata': {'labels': topology}})
+
+    async def _list(self, keep: Callable[[Obj], bool], entry: Obj | None = None) -> None:
+        """Reduce the drivers of the CSINode to those that `keep` accepts, and add `entry` if it is missing."""
+        node = await self._client.get(NODES, self._node)
+        try:
+            known = await self._client.get(CSINODES, self._node)
+        except NotFound:
+            owner = {'apiVersion': 'v1', 'kind': 'Node', 'name': self._node, 'uid': uid_of(node)}
+            known = {'metadata': {'name': self._node, 'ownerReferences': [owner]}}
+        before = get_path(known, 'spec.drivers') or []
+        drivers = list(filter(keep, before))
+        if entry is not None and all(other['name'] != entry['name'] for other in drivers):
+            drivers.append(entry)
+        if drivers != before:
+            write = self._client.update if 'spec' in known else self._client.create
+            await write(CSINODES, {**known, 'spec': {'drivers': drivers}})
+        ids = json.dumps({d['name']: d['nodeID'] for d in drivers}, separators=(',', ':'), sort_keys=True)
+        if annotations_of(node).get(NODE_IDS, '{}') != ids:
+            await self._client.patch(
+                NODES, self._node, {'metadata': {'annotations': {NODE_IDS: ids if drivers else None}}}
+            )
+
+
+def entry_of(name: str, node: NodeInfo) -> Obj:
+    """A driver's entry in the CSINode."""
+    limit = {'allocatable': {'count': min(node.volumes_max, COUNT_MAX)}} if node.volumes_max else {}
+    return {'name': name, 'nodeID': node.node_id, 'topologyKeys': sorted(node.topology), **limit}
+
+
+def _essence(entry: Obj) -> Obj:
+    return {field: value for field, value in entry.items() if value}
+
+
+def _sockets_in(directory: Path) -> list[Socket]:
+    """The sockets of a directory, oldest first. As in the kubelet, names that begin with a dot do not count."""
+    found = []
+    for name in os.listdir(directory):
+        with contextlib.suppress(FileNotFoundError):
+            if stat.S_ISSOCK((file := (directory / name).lstat()).st_mode) and not name.startswith('.'):
+                found.append((name, file.st_ino, file.st_mtime_ns))
+    return sorted(found, key=lambda socket: socket[2])

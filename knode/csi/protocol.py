@@ -1,0 +1,126 @@
+"""Calls to a plugin's Unix socket, and the messages of the two gRPC services behind it.
+
+Source: container-storage-interface/spec csi.proto; k8s.io/kubelet pkg/apis/pluginregistration/v1/api.proto;
+pkg/volume/csi/csi_client.go for the errors that leave a call's outcome open.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from kcore import protobuf
+from knode.node.errors import VolumeError, os_text
+from knode.runtime.node_root import NodeRoot
+
+REGISTRATION, NODE = '/pluginregistration.Registration/', '/csi.v1.Node/'
+STAGE_UNSTAGE, SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP = 1, 5, 6
+REPLY_BYTES_MAX = 1 << 20
+SHOWN_CHARS_MAX = 1 << 10
+UNCERTAIN = frozenset(('Canceled', 'DeadlineExceeded', 'Unavailable', 'ResourceExhausted', 'Aborted'))
+
+
+class CsiError(VolumeError):
+    """A call has failed. The text has the form of Go's gRPC errors."""
+
+    def __init__(self, code: str, text: str) -> None:
+        super().__init__(f'rpc error: code = {code} desc = {text[:SHOWN_CHARS_MAX]}')
+        self.code = code
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the plugin has refused the call. Otherwise it may have done the work, or may still be doing it."""
+        return self.code not in UNCERTAIN
+
+
+@dataclass(frozen=True, slots=True)
+class PluginInfo:
+    kind: str
+    name: str
+    endpoint: str
+    versions: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class NodeInfo:
+    node_id: str
+    volumes_max: int
+    """0: no limit."""
+    topology: Mapping[str, str]
+
+
+async def call(root: NodeRoot, endpoint: str, method: str, request: bytes, timeout_s: float) -> bytes:
+    """Make a unary call to the socket at a path of the node. Raises CsiError, ShimError."""
+    from kcore.network.grpc import CODE_NAMES, Channel, GrpcError  # noqa: PLC0415 — most nodes have no plugin
+
+    channel = Channel('localhost', secure=False)
+    try:
+        async with asyncio.timeout(timeout_s):
+            async with root.open(endpoint) as socket:
+                await asyncio.get_running_loop().create_unix_connection(lambda: channel, socket.pinned)
+            try:
+                await channel.ready()
+                async with channel.call(method.encode(), request, (), unary=True) as answer:
+                    return await answer.read(REPLY_BYTES_MAX)
+            finally:
+                channel.close('the call has ended')
+    except GrpcError as e:
+        raise CsiError(CODE_NAMES[e.code], str(e)) from e
+    except TimeoutError as e:
+        raise CsiError('DeadlineExceeded', 'context deadline exceeded') from e
+    except OSError as e:
+        raise CsiError('Unavailable', f'dial unix {endpoint}: {os_text(OSError(*e.args))}') from e
+
+
+def encode(*fields: tuple[int, int | str | bytes | Mapping[str, str]]) -> bytes:
+    """A message of numbers, texts, maps and messages. An empty message is kept, since it may choose a `oneof`."""
+    out = []
+    for number, value in fields:
+        if isinstance(value, bytes):
+            out.append(protobuf.varint(number << 3 | protobuf.BYTES) + protobuf.varint(len(value)) + value)
+        elif isinstance(value, Mapping):
+            out += [encode((number, encode((1, key), (2, value[key])))) for key in sorted(value)]
+        else:
+            out.append(protobuf.message((number, value.encode() if isinstance(value, str) else value)))
+    return b''.join(out)
+
+
+def plugin_info(reply: bytes) -> PluginInfo:
+    """Raises CsiError."""
+    return PluginInfo(_text(reply, 1), _text(reply, 2), _text(reply, 3), tuple(map(_decoded, _all(reply, 4))))
+
+
+def node_info(reply: bytes) -> NodeInfo:
+    """Raises CsiError."""
+    segments = (segment for topology in _all(reply, 3) for segment in _all(topology, 1))
+    most = _number(reply, 2)
+    return NodeInfo(_text(reply, 1), most if most < 1 << 63 else 0, {_text(s, 1): _text(s, 2) for s in segments})
+
+
+def capabilities(reply: bytes) -> frozenset[int]:
+    """Raises CsiError."""
+    return frozenset(_number(rpc, 1) for capability in _all(reply, 1) for rpc in _all(capability, 1))
+
+
+def _all(message: bytes, number: int, wire: int = protobuf.BYTES) -> list[Any]:
+    try:
+        return [value for found, kind, value in protobuf.fields(message) if (found, kind) == (number, wire)]
+    except protobuf.ProtobufError as e:
+        raise CsiError('Internal', f'grpc: failed to unmarshal the received message: {e}') from e
+
+
+def _text(message: bytes, number: int) -> str:
+    return _decoded([b'', *_all(message, number)][-1])
+
+
+def _number(message: bytes, number: int) -> int:
+    return int([0, *_all(message, number, protobuf.VARINT)][-1])
+
+
+def _decoded(text: bytes) -> str:
+    with contextlib.suppress(UnicodeDecodeError):
+        return text.decode()
+    raise CsiError('Internal', 'grpc: failed to unmarshal the received message: string field contains invalid UTF-8')

@@ -1,0 +1,261 @@
+"""Has CSI drivers stage and publish the volumes of pods, and undo both.
+
+Each step is recorded on disk before the driver is asked, so that an agent that is killed leaves no volume behind.
+Source: pkg/kubelet/volumemanager, pkg/volume/csi, the CSI specification's volume lifecycle.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import errno
+import json
+import weakref
+from collections.abc import AsyncIterator
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path, PurePosixPath
+from typing import Literal, NoReturn
+
+import structlog
+
+from kclient.api import Client
+from kclient.errors import ClientError, Forbidden, NotFound
+from kcore import routine
+from kcore.contracts.csi import attachment_name, unique_name
+from kcore.meta.gvk import CSIDRIVERS, NODES, SECRETS, SERVICEACCOUNTS, VOLUMEATTACHMENTS
+from kcore.meta.objects import Obj, deleting, get_path, name_of, namespace_of, uid_of
+from kcore.statefile import Damaged, read_state, write_state
+from knode.csi import plan, protocol
+from knode.csi.plan import PREFIX, Wish
+from knode.csi.plugins import Driver, Plugins
+from knode.csi.protocol import NODE, STAGE_UNSTAGE, CsiError, encode
+from knode.node.config import NodeConfig
+from knode.node.errors import NodeError, VolumeError
+from knode.node.machine import short_hash
+from knode.runtime.node_root import NodeRoot
+
+log = structlog.get_logger('knode.csi')
+
+VERSION = 1
+CALL_TIMEOUT_S = 120.0
+ATTACH_PATIENCE_S, ATTACH_POLL_S = 15.0, 0.25
+SWEEP_S = 2.0
+
+
+@dataclass(slots=True)
+class Use:
+    """One pod's use of one volume, as it is stored."""
+
+    uid: str
+    name: str
+    driver: str
+    handle: str
+    attached: bool
+    republish: bool
+    staged: bool = False
+    published: bool = False
+    """This and `staged` say that the driver may have done the step."""
+
+    @property
+    def volume(self) -> str:
+        return unique_name(self.driver, self.handle)
+
+    @property
+    def target(self) -> str:
+        return plan.target_path(self.uid, self.name)
+
+    @property
+    def staging(self) -> str:
+        return plan.staging_path(self.driver, self.handle)
+
+
+class CsiVolumes:
+    def __init__(self, config: NodeConfig, client: Client, root: NodeRoot) -> None:
+        self._node, self._client, self._env, self._root = config.name, client, client.env, root
+        self._records, self._pods = config.data_dir / 'csi', config.data_dir / 'pods'
+        self.plugins = Plugins(config.name, client, root)
+        self._uses = {use.target: use for use in self._load()}
+        self._staged: set[str] = set()
+        """The volumes that this agent has staged. The mounts of an earlier one may have ended with the machine."""
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
+        self._reporting = asyncio.Lock()
+        self._reported: list[str] | None = None
+
+    def of_pod(self, uid: str) -> list[Use]:
+        return [use for use in self._uses.values() if use.uid == uid]
+
+    async def publish(self, pod: Obj, volume: Obj, persistent: Obj | None) -> tuple[str, bool]:
+        """Mount a pod's volume; idempotent. Raises NodeError, OSError and kclient errors.
+
+        Returns its path in the node, and whether the caller has to apply `fsGroup`.
+        """
+        wish = Wish(pod, volume, persistent)
+        with contextlib.suppress(NotFound):
+            wish = replace(wish, settings=(await self._client.get(CSIDRIVERS, wish.driver))['spec'])
+        wish.check()
+        driver, republish = await self.plugins.driver(wish.driver), bool(wish.setting('requiresRepublish'))
+        use = Use(uid_of(pod), wish.name, wish.driver, wish.handle, wish.needs_attachment, republish)
+        use = self._uses.setdefault(use.target, use)
+        await self._report()  # from here on the controller does not detach it
+        attachment = await self._attachment(use) if use.attached else {}
+        stages = persistent is not None and STAGE_UNSTAGE in driver.capabilities
+        capability = wish.capability(driver.capabilities)
+        async with self._locks.setdefault(use.volume, asyncio.Lock()):
+            if stages:
+                await self._stage(driver, use, wish, attachment)
+            request = encode(
+                (1, use.handle), (2, attachment), (3, use.staging if stages else ''), (4, use.target), (5, capability),
+                (6, int(wish.read_only)), (7, await self._secret(wish, 'nodePublishSecretRef')),
+                (8, wish.context() | await self._tokens(wish)),
+            )  # fmt: skip
+            async with self._step(use, 'published'):
+                await self._root.make_directory(str(PurePosixPath(use.target).parent))
+                await self._call(driver, 'NodePublishVolume', request)
+        return use.target, wish.gets_group(driver.capabilities)
+
+    async def _stage(self, driver: Driver, use: Use, wish: Wish, attachment: Obj) -> None:
+        async with self._step(use, 'staged'):
+            if use.volume not in self._staged:
+                request = encode(
+                    (1, use.handle), (2, attachment), (3, use.staging), (4, wish.capability(driver.capabilities)),
+                    (5, await self._secret(wish, 'nodeStageSecretRef')), (6, wish.attributes()),
+                )  # fmt: skip
+                await self._root.make_directory(use.staging)
+                await self._call(driver, 'NodeStageVolume', request)
+                self._staged.add(use.volume)
+
+    @contextlib.asynccontextmanager
+    async def _step(self, use: Use, step: Literal['staged', 'published']) -> AsyncIterator[None]:
+        """Record a step before it is tried, and take that back if the driver refuses the first attempt."""
+        if first := not getattr(use, step):
+            setattr(use, step, True)
+            await self._save(use)
+        try:
+            yield
+        except CsiError as e:
+            if first and e.is_final:
+                setattr(use, step, False)
+                await self._save(use)
+            raise
+
+    async def unpublish(self, uid: str) -> None:
+        """Unmount a pod's volumes, and unstage those that no other pod uses. Raises VolumeError."""
+        failures = []
+        for use in self.of_pod(uid):
+            try:
+                async with self._locks.setdefault(use.volume, asyncio.Lock()):
+                    await self._undo(use)
+            except (NodeError, OSError) as e:
+                failures.append(f'UnmountVolume.TearDown failed for volume "{use.name}" : {e}')
+        with contextlib.suppress(ClientError):  # `run` repeats it
+            await self._report()
+        if failures:
+            raise VolumeError('; '.join(failures))
+
+    async def _undo(self, use: Use) -> None:
+        if use.published:
+            await self._release(use, 'NodeUnpublishVolume', use.target)
+            use.published = False
+            await self._save(use)
+        await self._remove(use.target, levels=5)
+        if not any(other.staged and other.volume == use.volume and other is not use for other in self._uses.values()):
+            self._staged.discard(use.volume)
+            if use.staged:
+                await self._release(use, 'NodeUnstageVolume', use.staging)
+            await self._remove(use.staging, levels=2)
+        self._file(use).unlink(missing_ok=True)
+        self._uses.pop(use.target, None)
+
+    async def _release(self, use: Use, method: str, path: str) -> None:
+        try:
+            await self._call(await self.plugins.driver(use.driver), method, encode((1, use.handle), (2, path)))
+        except CsiError as e:
+            if e.code != 'NotFound':  # a volume that the driver does not know will never be released otherwise
+                raise
+
+    async def _remove(self, path: str, *, levels: int) -> None:
+        """Remove an unmounted directory and its empty parents. Files that a driver has left there stay."""
+        try:
+            await self._root.remove_directories([path, *map(str, PurePosixPath(path).parents[: levels - 1])])
+        except OSError as e:
+            if e.errno not in {errno.ENOTEMPTY, errno.ENOTDIR, errno.EBUSY}:
+                raise
+
+    async def run(self) -> NoReturn:
+        """Release the volumes of pods that have left the node: they were deleted by force while the driver was away."""
+        await self._root.used.wait()
+        while True:
+            for uid in sorted({use.uid for use in self._uses.values()}):
+                if not self._env.disk.exists(self._pods / uid):
+                    try:
+                        await self.unpublish(uid)
+                    except VolumeError as e:
+                        log.warning('volume not released', uid=uid, err=str(e))
+            try:
+                await self._report()
+            except ClientError as e:
+                log.warning('volumes in use not reported', err=f'{type(e).__name__}: {e}')
+            await routine.sleep(SWEEP_S)
+
+    async def _report(self) -> None:
+        async with self._reporting:
+            names = sorted({use.volume for use in self._uses.values() if use.attached})
+            if names != self._reported:
+                self._reported = None
+                change = {'status': {'volumesInUse': names or None}}
+                await self._client.patch(NODES, self._node, change, subresource='status')
+                self._reported = names
+
+    async def _attachment(self, use: Use) -> Obj:
+        """Wait for the volume's VolumeAttachment, and return what the attacher has written for the node."""
+        name, why = attachment_name(use.driver, use.handle, self._node), ''
+        for _ in range(int(ATTACH_PATIENCE_S / ATTACH_POLL_S)):
+            with contextlib.suppress(NotFound, Forbidden):  # a node may read it only once it exists
+                found = await self._client.get(VOLUMEATTACHMENTS, name)
+                if get_path(found, 'status.attached') and not deleting(found):
+                    return get_path(found, 'status.attachmentMetadata') or {}
+                why = get_path(found, 'status.attachError.message') or ''
+            await asyncio.sleep(ATTACH_POLL_S)
+        raise VolumeError(f'timed out waiting for VolumeAttachment {name}: {why or "no attacher has attached it"}')
+
+    async def _secret(self, wish: Wish, field: str) -> dict[str, str]:
+        if (ref := wish.secret(field)) is None:
+            return {}
+        data = (await self._client.get(SECRETS, *ref)).get('data') or {}
+        return {key: base64.b64decode(value).decode(errors='replace') for key, value in data.items()}
+
+    async def _tokens(self, wish: Wish) -> dict[str, str]:
+        """The attribute with the tokens of the pod's service account that the CSIDriver asks for."""
+        pod, tokens = wish.pod, {}
+        bound = {'apiVersion': 'v1', 'kind': 'Pod', 'name': name_of(pod), 'uid': uid_of(pod)}
+        for wanted in (wish.settings or {}).get('tokenRequests') or ():
+            audience = wanted.get('audience', '')
+            spec = {'audiences': [audience] * bool(audience), 'expirationSeconds': wanted.get('expirationSeconds')}
+            request = {
+                'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenRequest',
+                'metadata': {'namespace': namespace_of(pod)}, 'spec': spec | {'boundObjectRef': bound},
+            }  # fmt: skip
+            account = pod['spec'].get('serviceAccountName') or 'default'
+            answer = await self._client.create(SERVICEACCOUNTS, request, subresource='token', name=account)
+            tokens[audience] = answer['status']
+        return {f'{PREFIX}/serviceAccount.tokens': json.dumps(tokens)} if tokens else {}
+
+    async def _call(self, driver: Driver, method: str, request: bytes) -> None:
+        await protocol.call(self._root, driver.endpoint, NODE + method, request, CALL_TIMEOUT_S)
+
+    def _file(self, use: Use) -> Path:
+        return self._records / f'{short_hash(use.target)}.json'
+
+    async def _save(self, use: Use) -> None:
+        self._env.disk.mkdir(self._records, 0o700)
+        await self._env.disk.offload(write_state, self._env.disk, self._file(use), {'version': VERSION, **asdict(use)})
+
+    def _load(self) -> list[Use]:
+        found = []
+        for path in sorted(self._records.glob('*.json')):
+            try:
+                found.append(Use(**{k: v for k, v in read_state(self._env.disk, path).items() if k != 'version'}))
+            except (Damaged, TypeError) as e:
+                log.error('the record of a volume is damaged; its driver will not be asked to unmount it', err=str(e))
+        return found

@@ -1,0 +1,20 @@
+"""`csi`: a volume that a node plugin mounts, inline or behind a claim."""
+
+from __future__ import annotations
+
+from kcore.meta.objects import Obj
+from knode.node.errors import VolumeError
+from knode.pods.volumes.types.groups import apply_group
+from knode.pods.volumes.types.volume import Volume
+
+
+async def csi(volume: Volume, persistent: Obj | None = None) -> None:
+    host = volume.host
+    if host.csi is None or host.node_root is None:
+        raise VolumeError('volume type csi is not supported by this node: CSI drivers need --pod-network private')
+    target, gets_group = await host.csi.publish(volume.pod, volume.spec, persistent)
+    async with host.node_root.open(target) as found:
+        path = host.node_root.outside(found.path)
+        if gets_group:
+            await apply_group(volume, str(path), found)
+    volume.lead_to(path)

@@ -1,0 +1,82 @@
+"""What a CSI driver is asked, and how its replies are read."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+
+import pytest
+
+from knode.csi import protocol
+from knode.csi.plan import Wish
+from knode.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, CsiError, encode
+from knode.node.errors import VolumeError
+
+POD = {'metadata': {'name': 'p', 'namespace': 'n', 'uid': 'u'}, 'spec': {'securityContext': {'fsGroup': 7}}}
+
+
+def wish(mode='ReadWriteOnce', settings=None, **source):
+    """A persistent volume with this access mode, or an inline one for None."""
+    source = {'driver': 'd', 'volumeHandle': 'h', **source}
+    if mode is None:
+        return Wish(POD, {'name': 'v', 'csi': source}, None, settings)
+    volume = {'metadata': {'name': 'pv'}, 'spec': {'csi': source, 'accessModes': [mode]}}
+    return Wish(POD, {'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}, volume, settings)
+
+
+@pytest.mark.parametrize(
+    ('mode', 'of_driver', 'wire'),
+    [
+        ('ReadWriteOnce', (), '1200 1a020801'),
+        ('ReadWriteOncePod', (), '1200 1a020801'),
+        ('ReadOnlyMany', (), '1200 1a020803'),
+        ('ReadWriteMany', (), '1200 1a020805'),
+        ('ReadWriteOncePod', (SINGLE_NODE_MULTI_WRITER,), '1200 1a020806'),
+        ('ReadWriteOnce', (SINGLE_NODE_MULTI_WRITER,), '1200 1a020807'),
+        (None, (VOLUME_MOUNT_GROUP,), '12031a0137 1a020801'),
+    ],
+)
+def test_the_capability_names_a_mount_with_the_access_mode_that_the_driver_knows(mode, of_driver, wire):
+    assert wish(mode).capability(of_driver) == bytes.fromhex(wire)
+
+
+@pytest.mark.parametrize(
+    ('policy', 'mode', 'source', 'of_driver', 'applied'),
+    [
+        (None, 'ReadWriteOnce', {'fsType': 'ext4'}, (), True),
+        (None, None, {'fsType': 'ext4'}, (), True),
+        (None, 'ReadWriteOnce', {}, (), False),
+        (None, 'ReadWriteMany', {'fsType': 'ext4'}, (), False),
+        ('File', 'ReadWriteMany', {}, (), True),
+        ('File', 'ReadWriteOnce', {'readOnly': True}, (), False),
+        ('File', 'ReadWriteOnce', {}, (VOLUME_MOUNT_GROUP,), False),
+        ('None', 'ReadWriteOnce', {'fsType': 'ext4'}, (), False),
+    ],
+)
+def test_the_node_applies_fs_group_as_the_drivers_policy_says(policy, mode, source, of_driver, applied):
+    assert wish(mode, {'fsGroupPolicy': policy}, **source).gets_group(of_driver) is applied
+
+
+@pytest.mark.parametrize(
+    ('mode', 'modes'), [(None, None), (None, ['Persistent']), ('ReadWriteOnce', ['Ephemeral'])]
+)  # fmt: skip
+def test_a_volume_needs_a_driver_that_lists_its_lifecycle_mode(mode, modes):
+    with pytest.raises(VolumeError, match='not supported by driver d'):
+        wish(mode, modes and {'volumeLifecycleModes': modes}).check()
+
+
+def test_an_inline_volume_can_neither_pose_as_another_pod_nor_name_another_namespaces_secret():
+    forged = {'csi.storage.k8s.io/pod.namespace': 'other'}
+    inline = wish(None, {'podInfoOnMount': True}, volumeAttributes=forged, ref={'name': 's', 'namespace': 'other'})
+    assert inline.context()['csi.storage.k8s.io/pod.namespace'] == 'n'
+    assert inline.secret('ref') == ('s', 'n')
+
+
+def test_a_damaged_reply_is_read_or_refused_but_never_crashes():
+    rng, reply = random.Random(1), encode((1, encode((1, encode((1, 5))))), (2, 9), (3, encode((1, {'k': 'v'}))))
+    for _ in range(300):
+        damaged = bytearray(reply[: rng.randint(1, len(reply))])
+        damaged[rng.randrange(len(damaged))] = rng.randrange(256)
+        for read in (protocol.plugin_info, protocol.node_info, protocol.capabilities):
+            with contextlib.suppress(CsiError):
+                assert read(bytes(damaged)) is not None

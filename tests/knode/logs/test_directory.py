@@ -1,0 +1,51 @@
+"""The kubelet's layout of a node's logs."""
+
+from __future__ import annotations
+
+import os
+
+from knode.logs.directory import LogDirectory
+from knode.runtime.shim.logs import LogFile
+
+
+def opened(tmp_path, name='web'):
+    logs, pod = LogDirectory(tmp_path / 'log'), {'metadata': {'namespace': 'shop', 'name': name, 'uid': 'u1'}}
+    (tmp_path / 'u1').mkdir()
+    logs.open(pod, tmp_path / 'u1' / 'logs')
+    return logs, pod, tmp_path / 'u1' / 'logs' / 'c'
+
+
+def test_a_link_leads_to_the_live_file_and_goes_with_its_attempt_or_its_pod(tmp_path):
+    logs, pod, folder = opened(tmp_path)
+    for attempt in range(3):
+        (folder / f'{attempt - 2}.log').unlink(missing_ok=True)  # as the shim does
+        logs.add(pod, f'id{attempt}', folder / f'{attempt}.log')
+    file = LogFile(str(folder / '2.log'), file_bytes_max=1)
+    file.write(b'old\n')
+    file.write(b'new\n')
+    file.close()
+    assert {link.name: os.readlink(link) for link in (logs.root / 'containers').iterdir()} == {
+        f'web_shop_c-id{attempt}.log': f'/var/log/pods/shop_web_u1/c/{attempt}.log' for attempt in (1, 2)
+    }
+    assert (logs.root / 'pods/shop_web_u1/c/2.log').read_text() == 'new\n'
+    logs.remove(logs.uids())
+    assert not [*logs.root.glob('*/*')]
+
+
+def test_the_longest_names_are_cut_to_what_a_file_system_takes(tmp_path):
+    logs, pod, folder = opened(tmp_path, 'n' * 253)
+    logs.add(pod, 'i' * 64, folder / '0.log')
+    assert [len(path.name) for path in logs.root.glob('*/*')] == [255, 255]
+    assert logs.uids() == {'u1'}
+
+
+def test_mount_points_follow_the_machines_entries_and_spare_a_shippers_files(tmp_path):
+    logs, machine = opened(tmp_path)[0], tmp_path / 'machine'
+    (machine / 'apt').mkdir(parents=True)
+    (machine / 'syslog').touch()
+    (logs.root / 'positions.db').touch()
+    assert logs.stand_in(machine) == ['apt', 'syslog']
+    (machine / 'syslog').rename(machine / 'syslog.1')
+    (machine / 'apt').rmdir()
+    assert logs.stand_in(machine) == ['syslog.1']
+    assert sorted(os.listdir(logs.root)) == ['containers', 'pods', 'positions.db', 'syslog.1']
