@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 
 from kclient.api import Client
 from kclient.kubeconfig import load
+from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.process import Ready
 from kcore.tasks import first
@@ -29,6 +30,7 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
         with closing(Dialer(env, client.config.servers, config.private_ranges)) as dialer:
             await dialer.prepare()
             controller = Controller(client, config.identity, dialer.dial, connections_max)
+            controller.server.private = PrivateRanges(config.private_ranges)
             try:
                 await first(controller.run(ready), *([_answer_pings()] if config.supervised else []))
             finally:

@@ -13,6 +13,7 @@ CLUSTER_CIDR, SERVICE_CIDR = '10.244.0.0/16', '10.96.0.0/16'
 """The default ranges of pods and Services. A node has the first address of its podCIDR."""
 MACHINE_ANNOTATION = 'kubeling.dev/machine-address'
 """The annotation of a Node with a network of its own: the address of its agent on the machine's network."""
+_POD_CLIENTS, _COMPONENTS = '127.255.', '127.255.255.'
 _UNUSABLE = tuple(map(IPv4Network, ('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
 _PUBLISHED = re.compile(r'(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:/(tcp|udp))?', re.ASCII | re.IGNORECASE)
 
@@ -21,6 +22,12 @@ def machine_address(node: Obj) -> str:
     """The address at which programs of a machine reach the node's kubelet and node ports; empty if it has none."""
     internal = (a.get('address') for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP')
     return annotations_of(node).get(MACHINE_ANNOTATION) or next(internal, None) or ''
+
+
+def on_machine(pod: str) -> str:
+    """The loopback address from which an agent connects to a program of the machine for a private pod."""
+    address = _POD_CLIENTS + pod.split('.', 2)[2]
+    return pod if address.startswith(_COMPONENTS) else address
 
 
 def check_ranges(pods: str, services: str) -> None:
@@ -58,6 +65,12 @@ class PrivateRanges:
 
     def __init__(self, cidrs: Iterable[str] = ()) -> None:
         self._networks = tuple(map(IPv4Network, cidrs))
+
+    def true_client(self, address: str) -> str:
+        """The pod that `on_machine` has given this address; else the address. The first range must be the pods'."""
+        if not self._networks or not address.startswith(_POD_CLIENTS) or address.startswith(_COMPONENTS):
+            return address
+        return '{}.{}.'.format(*self._networks[0][0].packed) + address.removeprefix(_POD_CLIENTS)
 
     def __contains__(self, host: str) -> bool:
         try:

@@ -14,6 +14,7 @@ from weakref import WeakKeyDictionary
 
 import structlog
 
+from kcore.contracts.private import PrivateRanges
 from kcore.tasks import start_detached
 from kingress.proxy.exchange import IDLE_S, Door, Session
 from kingress.proxy.http1_client import Http1Client
@@ -112,6 +113,7 @@ class Server:
         self._doors: list[Door] = []
         """The open listeners, and closed ones that still have connections."""
         self._paused: set[Address] = set()
+        self.private = PrivateRanges()
 
     @property
     def connections(self) -> int:
@@ -162,7 +164,8 @@ class Server:
             if room <= 0:
                 raise OSError(f'the limit of {self._connections_max} connections is reached')
             for _ in range(min(room, ACCEPTED_AT_ONCE)):
-                sock, (client, _) = listener.accept()
+                sock, (peer, _) = listener.accept()
+                client = self.private.true_client(peer)
                 if door.site.sources and not within(client, door.site.sources):
                     sock.close()
                 else:

@@ -19,7 +19,8 @@ from pathlib import Path
 import pytest
 
 from kcore.contracts.balancer import entries_of, served_port
-from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, PODS, SERVICES
+from kcore.contracts.private import CLUSTER_CIDR, machine_address
+from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, NODES, PODS, SERVICES
 from knode.network.netns.router import GATEWAY
 from tests.conformance.pods import WITHIN_S, open_world
 from tests.containers import prober
@@ -207,13 +208,19 @@ class Model:
         await settled(wrong)
 
 
-@pytest.fixture
-async def model(machine, registry):
+@contextlib.asynccontextmanager
+async def open_model(machine, registry):
     async with contextlib.AsyncExitStack() as stack:
         spaces = {n: Pods(await stack.enter_async_context(open_world(machine)), machine, registry) for n in 'xyz'}
         for name, space in spaces.items():
             await space.client.patch(NAMESPACES, space.namespace, {'metadata': {'labels': {'name': name}}})
         yield Model(spaces, stack.enter_context(tempfile.TemporaryDirectory()))
+
+
+@pytest.fixture
+async def model(machine, registry):
+    async with open_model(machine, registry) as made:
+        yield made
 
 
 async def test_network_policies_allow_exactly_what_their_truth_tables_say(model, machine):
@@ -277,17 +284,20 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
     await asyncio.gather(model.start('xa', {'containerPort': 80, 'hostPort': 18090}), model.start('xb'))
     service = await model.expose(
         'xa', 'lb', type='LoadBalancer', externalTrafficPolicy='Local',
-        loadBalancerSourceRanges=['127.0.0.1/32', '127.9.0.0/16', '127.64.0.0/11'],
+        loadBalancerSourceRanges=['127.0.0.1/32', '127.9.0.0/16', '127.64.0.0/11', CLUSTER_CIDR],
     )  # fmt: skip
     await x.event('EnsuredLoadBalancer')
     [entry] = entries_of(await x.client.get(SERVICES, 'lb', x.namespace))
     balancer, node = (entry['ip'], served_port(entry, 90)), (await x.ready('a'))['status']['hostIP']
     if 'ip_unprivileged_port_start' in machine.printed:
         assert f'{entry["ip"]}:20090' in x.kubectl('get', 'service', 'lb')
-    doors = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, service['spec']['ports'][0]['nodePort'], 'TCP')]
-    doors.append((node, 18090, 'TCP'))
+    node_port, outside = service['spec']['ports'][0]['nodePort'], machine_address(await x.client.get(NODES, 'node-1'))
+    doors = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, node_port, 'TCP'), (node, 18090, 'TCP')]
+    of_machine = [*doors[:2], (outside, node_port, 'TCP')] if machine.is_private else doors
     local = node if machine.is_private else GATEWAY
-    everybody = {(*d, c): c or local for d in doors for c in (friend, stranger, '')}
+    everybody = {
+        (*d, c): local if machine.is_private else c or local for d in of_machine for c in (friend, stranger, '')
+    }
     await model.sees(None, everybody | {(*doors[0], outsider): ''})
     await model.sees('xb', dict.fromkeys([*doors, (entry['ip'], 90)], model.ip['xb']))
 
@@ -295,7 +305,7 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
     with contextlib.closing(writer):
         await reader.readexactly(len(local))
         await model.apply(x=[into('a', {'ipBlock': {'cidr': '127.9.0.0/16', 'except': [f'{stranger}/32']}})])
-        only_friend = {target: seen if seen == friend else '' for target, seen in everybody.items()}
+        only_friend = {target: seen if target[-1] == friend else '' for target, seen in everybody.items()}
         await model.sees(None, only_friend)
         await model.sees('xb', dict.fromkeys(doors, ''))
         writer.write(b'open')

@@ -23,6 +23,7 @@ from scripts.chaos_runs.machines import Writer, failed, meanwhile
 from scripts.imports import PACKAGES
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import ROOT, Lab
+from tests.e2e.conftest import MODE
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900), pytest.mark.needs('lab', 'minutes')]
 
@@ -81,6 +82,8 @@ class Session(LabCluster):
     def _next(self, expected):
         number, line = self.lines.popleft()
         assert expected in line
+        if not self.processes:  # the first server chooses the mode
+            line = ' '.join((line, *MODE))
         print(f'km{number}$ {line}')
         return self.machines[int(number) - 1], ('sh', '-c', f'exec {line}')
 
@@ -239,7 +242,7 @@ def upgrade(s):
             with s.lab.outside.network():
                 assert hello(machine.address, NODE_PORT).startswith('web-')
             with machine.network():
-                assert hello(cluster_ip, 8080).startswith('web-')
+                assert hello(*((machine.address, NODE_PORT) if MODE else (cluster_ip, 8080))).startswith('web-')
 
     with meanwhile(s.writer.run, *(partial(requests, machine) for machine in s.machines)):
         for _ in s.machines:
@@ -323,7 +326,7 @@ def test_the_commands_of_the_machines_guide_work_as_written(tmp_path):
 def test_the_majority_keeps_serving_when_a_cut_off_server_is_recovered_by_force(tmp_path):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab, QUICK)
-        km1, km2, km3, km4 = cluster.form(3, 1)
+        km1, km2, km3, km4 = cluster.form(3, 1, *MODE)
         km1.pull_cable()
         advice = cluster.kctl(km1, 'machines', check=False)
         cluster.kctl(km1, 'cluster', 'down')
@@ -357,7 +360,9 @@ def test_the_majority_keeps_serving_when_a_cut_off_server_is_recovered_by_force(
 def test_an_agent_inherits_settings_and_follows_changes_of_address(tmp_path):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab, QUICK)
-        km1, km2 = cluster.form(1, 1, '--machine-programs=refuse', '--disable-agent', '--node-taint=a=b:NoSchedule')
+        km1, km2 = cluster.form(
+            1, 1, *MODE, '--machine-programs=refuse', '--disable-agent', '--node-taint=a=b:NoSchedule'
+        )
 
         def node(name):
             return json.loads(cluster.kctl(km1, 'get', 'node', name, '-o', 'json'))
@@ -425,7 +430,7 @@ sys.exit(main(sys.argv[2:]))
 def test_each_failed_join_is_explained_in_one_sentence(tmp_path):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab)
-        [km1], km2 = cluster.form(1), lab.machine()
+        [km1], km2 = cluster.form(1, 0, *MODE), lab.machine()
         good, for_agents = cluster.tokens['server'], cluster.tokens['agent']
         bearer, authority, end, key = good.split(':')
         server, agent = 'server --join km1:6443 --token', 'agent --server km1:6443 --token'

@@ -40,6 +40,7 @@ class World:
         self.write_kubeconfig(
             authority, credentials.Leaf('node', f'system:node:{NODE}', ('system:nodes',), ('127.0.0.1',))
         )
+        self.cidr = CIDR
         self.processes: dict[str, asyncio.subprocess.Process] = {}
         self.prefix: tuple[str, ...] = ()
         """A command that each process is started by."""
@@ -94,7 +95,7 @@ async def connected(world: World) -> AsyncIterator[Client]:
         async with asyncio.timeout(START_S):
             while True:
                 try:
-                    await client.patch(NODES, NODE, {'spec': {'podCIDR': CIDR, 'podCIDRs': [CIDR]}})
+                    await client.patch(NODES, NODE, {'spec': {'podCIDR': world.cidr, 'podCIDRs': [world.cidr]}})
                     break
                 except ClientError:
                     await asyncio.sleep(0.1)

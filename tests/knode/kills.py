@@ -1,12 +1,13 @@
 """Kill the parts of a node in any order; look whether the API still tells the truth and whether anything is left over.
 
-    python -m tests.knode.kills --steps 1000 --seed 7
+    python -m tests.knode.kills --steps 1000 --seed 7 [--private]
 
 Each step kills one to three of: agent, zygotes, the holder of pod networks, a pod's shim, its containers, their
 children, one process of it; or replaces a pod. Half of the pods run an image of a registry, and some send requests all
 the time. After each step the API has to agree with the process table, where every process of a container carries a
 mark. Every `CENSUS_STEPS`, zombies, descriptors and files are counted. At the end a new pod has to reach another one,
-and no process, port, network namespace, mount, control group or unfinished layer may be left.
+and no process, port, network namespace, mount, control group or unfinished layer may be left. With `--private`, a third
+of the pods have `hostNetwork`, and all of them must stay in the node's one namespace.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Coroutine
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -37,11 +39,12 @@ from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.state import latest
-from tests.knode.agent_world import CIDR, World, connected, pod
+from tests.knode.agent_world import World, connected, pod
 from tests.registry.fixture import LocalRegistry
 from tests.registry.recipes import PYTHON
 
 SOURCES = ('--image-sources', 'catalogue,registry')
+PRIVATE_CIDR, NODE_LINK = '10.244.0.0/24', 'podf40001'
 PODS_AT_ONCE = 6
 CENSUS_STEPS = 25
 STEADY_STEPS = 6
@@ -106,7 +109,9 @@ class Found(Exception):
 
 class Storm:
     def __init__(self, world: World, client: Client, seed: int, image: str) -> None:
-        self.image = image
+        self.image, self.private = image, world.cidr == PRIVATE_CIDR
+        self.on_node: set[str] = set()
+        """The uids of the pods with `hostNetwork`."""
         self.world, self.client, self.rng = world, client, random.Random(seed)
         self.names: list[str] = []
         self.serial = 0
@@ -164,15 +169,10 @@ class Storm:
             return []
         return [p.pid for p in psutil.Process(agent.pid).children()]
 
-    def holders(self) -> list[int]:
-        name = f'network={short_hash(f"https://127.0.0.1:{self.world.port}")}'
-        return [p.pid for p in psutil.process_iter(['cmdline']) if {name, str(HOLDER)} <= {*(p.info['cmdline'] or ())}]
-
     def links(self) -> list[str]:
         """The router's links: one for each pod's network namespace that the kernel still has."""
-        return [
-            link for pid in self.holders() for link in re.findall(r'pod\w+', Path(f'/proc/{pid}/net/dev').read_text())
-        ]
+        texts = (Path(f'/proc/{pid}/net/dev').read_text() for pid in holders(self.world))
+        return [link for text in texts for link in re.findall(r'pod\w+', text)]
 
     # --- steps
 
@@ -180,14 +180,18 @@ class Storm:
         self.serial += 1
         kind, make = self.rng.choice(KINDS)
         name = f'{kind}-{self.serial}'
-        await self.add(make(name), real=self.rng.random() < 0.5)
+        on_node = self.private and kind not in {'server', 'busy'} and self.rng.random() < 0.5
+        await self.add(make(name), real=self.rng.random() < 0.5, on_node=on_node)
 
-    async def add(self, made: dict[str, Any], *, real: bool) -> None:
+    async def add(self, made: dict[str, Any], *, real: bool, on_node: bool = False) -> None:
         for c in (*made['spec']['containers'], *made['spec'].get('initContainers', ())):
             c['env'] = [{'name': OURS, 'value': str(self.world.root)}]
             c['resources'] = {'requests': {'cpu': '1m'}}  # for a control group
             c['image'] = self.image if real and c['image'] == 'busybox' else c['image']
-        await self.client.create(PODS, made)
+        made['spec']['hostNetwork'] = on_node
+        uid = (await self.client.create(PODS, made))['metadata']['uid']
+        if on_node:
+            self.on_node.add(uid)
         self.names.append(made['metadata']['name'])
 
     async def status(self, name: str, phase: str) -> dict[str, Any]:
@@ -201,7 +205,7 @@ class Storm:
         await self.add(pod('last-server', *BUSY), real=True)
         address = (await self.status('last-server', 'Running'))['podIP']
         ask = f'until python3 -Sc "{FETCH}" http://{address}:8080/hosts; do sleep 0.1; done'
-        await self.add(pod('last-client', 'sh', '-c', ask, restartPolicy='Never'), real=True)
+        await self.add(pod('last-client', 'sh', '-c', ask, restartPolicy='Never'), real=True, on_node=self.private)
         await self.status('last-client', 'Succeeded')
 
     async def replace(self) -> None:
@@ -226,13 +230,13 @@ class Storm:
                 case 'zygote':
                     _kill(self.zygotes())
                 case 'holder':
-                    _kill(self.holders())
+                    _kill(holders(self.world))
                 case 'replace':
                     await self.replace()
                 case _:
                     self.kill_in_a_pod(victim)
         if restart:
-            await self.world.start_agent(*SOURCES)
+            await start_agent(self.world)
 
     def kill_in_a_pod(self, victim: str) -> None:
         shims = self.shims()
@@ -295,6 +299,8 @@ class Storm:
             files = list((root / 'pods' / uid).rglob('*'))
             if len(files) > FILES_MAX:
                 return f'{len(files)} files in {uid}: {Counter(f.parent.name for f in files).most_common(3)}'
+        if len(networks := {_network(shims[uid]) for uid in self.on_node & shims.keys()}) > 1:
+            return f'the node has several networks: {networks}'
         for uid, pid in shims.items():
             fds = _fds(pid)
             if fds > SHIM_FDS_MAX:
@@ -324,6 +330,7 @@ class Storm:
             except Found as e:
                 raise Found(f'step {n}: {e}') from None
         await self.steady()
+        await self.census()
         await self.connected()
         await self.end()
 
@@ -352,13 +359,13 @@ class Storm:
         await self.agreed()
 
         def remains() -> str:
-            prefix = CIDR.rpartition('.')[0]
+            prefix = self.world.cidr.rpartition('.')[0]
             ports = [c.laddr for c in psutil.net_connections('tcp') if c.laddr and c.laddr.ip.startswith(prefix)
                      and c.status == psutil.CONN_LISTEN]  # fmt: skip
             files = [*(self.world.root / 'n1' / 'pods').iterdir(), *self.in_memory()]
             found = {'ports': ports, 'files': files, 'shims': self.homed(), 'processes': self.marked()}
             found |= {
-                'networks': self.links(),
+                'networks': [link for link in self.links() if link != NODE_LINK],
                 'mounts': [m for m in Path('/proc/mounts').read_text().splitlines() if str(self.world.root) in m],
                 'control groups': [group for root in control_groups(self.world.root) for group in root.glob('pod*')],
                 'layers': [*(self.world.root / 'n1' / 'layers').glob('drafts/*/*')],
@@ -390,6 +397,13 @@ def _listens(pid: int) -> bool:
     return any(c.status == psutil.CONN_LISTEN for c in psutil.Process(pid).net_connections('tcp'))
 
 
+def _network(pid: int) -> str:
+    try:
+        return os.readlink(f'/proc/{pid}/ns/net')
+    except OSError:
+        return 'that of an ended shim'
+
+
 def _fds(pid: int) -> int:
     try:
         return psutil.Process(pid).num_fds()
@@ -409,11 +423,19 @@ def _kill(pids: list[int]) -> None:
             continue
 
 
-async def storm(root: Path, steps: int, seed: int, report: Callable[[str], None] = lambda _: None) -> None:
+async def start_agent(world: World) -> None:
+    await world.start_agent(*SOURCES, *(('--pod-network', 'private') if world.cidr == PRIVATE_CIDR else ()))
+
+
+async def storm(
+    root: Path, steps: int, seed: int, report: Callable[[str], None] = lambda _: None, *, private: bool = False
+) -> None:
     world = World(root, Env.real())
+    if private:
+        world.cidr = PRIVATE_CIDR
     try:
         await world.start_api()
-        await world.start_agent(*SOURCES)
+        await start_agent(world)
         async with connected(world) as client:
             with LocalRegistry() as registry:
                 await Storm(world, client, seed, registry.image('small-python', '1')).run(steps, report)
@@ -421,6 +443,13 @@ async def storm(root: Path, steps: int, seed: int, report: Callable[[str], None]
         await world.close()
         bury(root)
         cgroups.discard(world.env, root / 'n1')
+    if text := await _until_empty(lambda: ' '.join(map(str, holders(world)))):
+        raise Found(f'the holder keeps the namespaces of a stopped node: pid {text}')
+
+
+def holders(world: World) -> list[int]:
+    name = f'network={short_hash(f"https://127.0.0.1:{world.port}")}'
+    return [p.pid for p in psutil.process_iter(['cmdline']) if {name, str(HOLDER)} <= {*(p.info['cmdline'] or ())}]
 
 
 def bury(root: Path) -> None:
@@ -449,10 +478,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--steps', type=int, default=1000)
     parser.add_argument('--seed', type=int, default=7)
+    parser.add_argument('--private', action='store_true', help='run the node with --pod-network private')
     given = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix='kills-') as root:
         try:
-            work = storm(Path(root), given.steps, given.seed, lambda line: print(line, flush=True))
+            work = storm(Path(root), given.steps, given.seed, partial(print, flush=True), private=given.private)
             if not asyncio.run(until_stopped(work)):
                 print(f'seed {given.seed}: stopped', file=sys.stderr)
                 return 130

@@ -6,9 +6,11 @@ import asyncio
 import resource
 import socket
 from collections.abc import Callable
+from ipaddress import IPv4Address
 from typing import Protocol
 
 from kcore.contracts.clusterset import MAPPED
+from kcore.contracts.private import on_machine
 from kcore.env import Clock
 from knode.network.netns.listening import has_listener
 from knode.network.netns.networks import PodNetworks
@@ -112,6 +114,8 @@ class Work:
         if self._networks is not None and self._networks.has(ip):
             self._networks.toward(kind, client, ip, then)
             return
+        if self.node is not None and IPv4Address(client) in self.node.pods:
+            client = on_machine(client)
         try:
             wildcard = self.address and ip.startswith(LOOPBACK) and not _is_bound(server, kind)
             sock = from_source(kind, self.address) if wildcard else toward(kind, client, ip)

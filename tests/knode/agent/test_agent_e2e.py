@@ -19,6 +19,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, PODS, SECRETS
 from kctl.local.pods import kill_pods
 from knode.runtime.shim.state import latest
+from tests.e2e.conftest import MODE
 from tests.hush import hushed
 from tests.knode import kills
 from tests.knode.agent_world import CIDR, NODE, START_S, World, connected, pod
@@ -108,7 +109,7 @@ async def test_the_outcome_of_a_finished_pod_is_reported(client):
 
 @pytest.mark.needs('userns', 'minutes')
 async def test_status_converges_to_the_truth_whatever_is_killed(tmp_path, remaining):
-    await kills.storm(tmp_path, steps=16, seed=7)
+    await kills.storm(tmp_path, steps=16, seed=7, private=bool(MODE))
     assert remaining(tmp_path) == []
 
 

@@ -18,15 +18,19 @@ from scripts.lab.machines import Lab
 from tests.containers import prober
 from tests.containers.conftest import ORDINARY
 from tests.containers.test_network import settled
+from tests.e2e.conftest import MODE, PRIVATE
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(400), pytest.mark.needs('lab')]
 DEFAULT = '/api/v1/namespaces/default'
+INGRESSES = '/apis/networking.k8s.io/v1/namespaces/default/ingresses'
+INGRESS_SERVICE = '/api/v1/namespaces/kube-system/services/kubeling-ingress'
 PODS = {'a': ('km1', 'own'), 'b': ('km2', 'own'), 'c': ('km3', 'own'), 'shared': ('km2', 'host')}
+CLUSTERS = [(True, 'routes'), (True, 'vxlan'), (True, 'carrier')] if MODE else [(False, 'routes'), (True, 'vxlan')]
 PROTOCOLS = ('TCP', 'UDP')
 GET = 'GET / HTTP/1.1\r\nHost: front\r\n\r\n'
 
 
-def create(api, name, sockets):
+def create(api, name, sockets, *, private):
     """Create a pod and return the addresses of its two Services: one for the kernel's rules, and one for the relay."""
     node, network = PODS[name]
     program = Path(prober.__file__).read_text().replace("'0.0.0.0'", "'$(POD_IP)'")
@@ -34,8 +38,9 @@ def create(api, name, sockets):
         'name': 'c', 'image': f'host:{sys.executable}', 'args': ['-c', program, f'{sockets}/{name}'],
         'env': [{'name': 'POD_IP', 'valueFrom': {'fieldRef': {'fieldPath': 'status.podIP'}}}],
     }  # fmt: skip
-    meta = {'name': name, 'labels': {'name': name}, 'annotations': {'kubeling.dev/network': network}}
-    api.call('POST', f'{DEFAULT}/pods', body={'metadata': meta, 'spec': {'nodeName': node, 'containers': [container]}})
+    meta = {'name': name, 'labels': {'name': name}, 'annotations': {} if private else {'kubeling.dev/network': network}}
+    pod = {'nodeName': node, 'containers': [container], 'hostNetwork': private and network == 'host'}
+    api.call('POST', f'{DEFAULT}/pods', body={'metadata': meta, 'spec': pod})
     spec = {'selector': {'name': name}, 'ports': [{'name': p.lower(), 'port': 80, 'protocol': p} for p in PROTOCOLS]}
     services = [
         {'metadata': {'generateName': name}, 'spec': spec | {'sessionAffinity': a}} for a in ('None', 'ClientIP')
@@ -62,10 +67,9 @@ async def check_ingress(api, sockets, ip):
     notes = {'permanent-redirect': 'http://moved.test', 'denylist-source-range': f'{ip["b"]}/32,127.0.0.1/32'}
     meta = {'name': 'front', 'annotations': {f'nginx.ingress.kubernetes.io/{k}': v for k, v in notes.items()}}
     rule = {'path': '/', 'pathType': 'Prefix', 'backend': {'service': {'name': 'none', 'port': {'number': 80}}}}
-    path = '/apis/networking.k8s.io/v1/namespaces/default/ingresses'
-    api.call('POST', path, body={'metadata': meta, 'spec': {'rules': [{'http': {'paths': [rule]}}]}})
-    until('the ingress', lambda: entries_of(api.get(f'{path}/front')))
-    cluster_ip, entry = addresses_of(api, '/api/v1/namespaces/kube-system/services/kubeling-ingress')
+    api.call('POST', INGRESSES, body={'metadata': meta, 'spec': {'rules': [{'http': {'paths': [rule]}}]}})
+    until('the ingress', lambda: entries_of(api.get(f'{INGRESSES}/front')))
+    cluster_ip, entry = addresses_of(api, INGRESS_SERVICE)
 
     async def mismatches(attempt):
         wrong = []
@@ -80,26 +84,51 @@ async def check_ingress(api, sockets, ip):
     await settled(mismatches)
 
 
-def check_label_opens_no_port(api, server, agent):
+async def check_ingress_reaches_other_machines(api, pod):
+    """Check the backends behind a kernel route and behind the carrier. pod: the socket of a client."""
+    rules = []
+    for node in ('km2', 'km3'):
+        meta, container = (
+            {'name': node, 'labels': {'name': node}},
+            {'name': 'c', 'image': 'py://knode.images.hello:main'},
+        )
+        for kind, spec in (
+            ('pods', {'nodeName': node, 'containers': [container]}),
+            ('services', {'selector': meta['labels'], 'ports': [{'port': 8080}]}),
+        ):
+            api.call('POST', f'{DEFAULT}/{kind}', body={'metadata': meta, 'spec': spec})
+        path = {'path': '/', 'pathType': 'Prefix', 'backend': {'service': {'name': node, 'port': {'number': 8080}}}}
+        rules.append({'host': node, 'http': {'paths': [path]}})
+    api.call('POST', INGRESSES, body={'metadata': {'name': 'far'}, 'spec': {'rules': rules}})
+    cluster_ip, _ = addresses_of(api, INGRESS_SERVICE)
+
+    async def mismatches(attempt):
+        probes = [((cluster_ip, 80, 'TCP', '', GET.replace('front', rule['host'])), True) for rule in rules]
+        return [answer for answer in ask(pod, probes, attempt) if not answer.startswith('HTTP/1.1 200')]
+
+    await settled(mismatches)
+
+
+def check_label_opens_no_port(api, server, agent, *, private):
     """Check that labelling a Service opens no port. Its source ranges keep the ingress from deleting it as unused."""
     spec = {'type': 'LoadBalancer', 'ports': [{'port': 7000}], 'loadBalancerSourceRanges': ['127.0.0.0/8']}
     api.call('POST', f'{DEFAULT}/services', body={'metadata': {'name': 'forged', 'labels': LABELS}, 'spec': spec})
-    cluster_ip, _ = addresses_of(api, f'{DEFAULT}/services/forged')
+    cluster_ip, entry = addresses_of(api, f'{DEFAULT}/services/forged')
 
     def is_reset():
         with agent.network():
             try:
-                with socket.create_connection((cluster_ip, 7000), timeout=20) as sock:
+                with socket.create_connection((entry['ip'] if private else cluster_ip, 7000), timeout=20) as sock:
                     sock.recv(1)
             except ConnectionError as e:
                 return isinstance(e, ConnectionResetError)
         return False
 
-    with server.network(), socket.create_server(('', 7000)) as private:
+    with server.network(), socket.create_server(('', 7000)) as program:
         until('a reset by the agent', is_reset)
-        private.setblocking(False)
+        program.setblocking(False)
         with pytest.raises(BlockingIOError):
-            private.accept()
+            program.accept()
 
 
 def check_tenant_gets_nothing_of_the_machine(api, server, pod, agent):
@@ -138,17 +167,18 @@ def restart_agents_without_the_api(*machines):
         until('the new agent', lambda log=log: 'as they were last saved' in log.read_text())
 
 
-async def test_servers_see_their_clients_and_policies_hold_across_machines(tmp_path):
+@pytest.mark.parametrize(('private', 'network'), CLUSTERS)
+async def test_servers_see_their_clients_and_policies_hold_across_machines(tmp_path, private, network):
     with Lab(tmp_path) as lab, tempfile.TemporaryDirectory() as sockets:
         cluster = LabCluster(lab)
-        km1, km2 = cluster.form(1, 1, '--network', 'routes')
+        km1, km2 = cluster.form(1, 1, '--network', network, *(PRIVATE if private else ()))
         km3 = lab.machine()
         cluster.start(
             km3, *ORDINARY, 'kctl', 'agent', '--server=https://km1:6443', f'--token={cluster.tokens["agent"]}'
         )
         cluster.ready(km3)
         with cluster.api(km1) as api:
-            services = {name: create(api, name, sockets) for name in PODS}
+            services = {name: create(api, name, sockets, private=private) for name in PODS}
             until('the pods', lambda: all(Path(sockets, name).exists() for name in PODS))
             ip = {
                 n: until('an address', lambda n=n: api.get(f'{DEFAULT}/pods/{n}')['status'].get('podIP')) for n in PODS
@@ -170,9 +200,10 @@ async def test_servers_see_their_clients_and_policies_hold_across_machines(tmp_p
 
             await settled(mismatches)
             modes = [node['metadata']['annotations'][NETWORK_ANNOTATION] for node in api.get('/api/v1/nodes')['items']]
-            assert modes == ['routes', 'routes', 'carrier']
+            assert modes == [network, network, 'carrier']
             await check_ingress(api, sockets, ip)
-            check_label_opens_no_port(api, km1, km3)
+            await check_ingress_reaches_other_machines(api, f'{sockets}/a')
+            check_label_opens_no_port(api, km1, km3, private=private)
 
             def named(name):
                 return {'podSelector': {'matchLabels': {'name': name}}}
