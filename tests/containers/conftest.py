@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import tempfile
 
 import pytest
 
@@ -28,15 +29,18 @@ def _cluster(user, folder, port_base, *flags):
     made = LocalCluster(folder / 'cluster', port_base)
     made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
     made.settings['KNODE_STATS_PERIOD_S'] = '1'
-    made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry', *flags).stderr
     made.is_private = 'private' in flags
-    yield made
-    made.down()
+    with tempfile.TemporaryDirectory() as made.host_paths:  # short enough for Unix sockets, and the same on all nodes
+        mount = ('--mount', f'{made.host_paths}:{made.host_paths}') if made.is_private else ()
+        made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry', *flags, *mount).stderr
+        yield made
+        made.down()
 
 
 @pytest.fixture(scope='package')
 def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
-    yield from _cluster(user, tmp_path_factory.mktemp(user), next(port_bases), *MODE)
+    programs = ('--mount', '/usr:/usr:ro', '--mount', '/etc:/etc:ro') if MODE else ()
+    yield from _cluster(user, tmp_path_factory.mktemp(user), next(port_bases), *MODE, *programs)
 
 
 @pytest.fixture(scope='package')
@@ -81,6 +85,10 @@ class Pods(World):
     async def idle(self, name='p', **spec):
         await self.create(name, 'sh', '-c', 'trap exit TERM; sleep 600 & wait', **spec)
         return await self.ready(name)
+
+    def host_path(self):
+        """A new directory of the machine that a `hostPath` reaches under the same name."""
+        return tempfile.mkdtemp(dir=self.machine.host_paths)
 
     def kubectl(self, *words, **more):
         return self.machine.kubectl('-n', self.namespace, *words, **more).stdout

@@ -12,7 +12,6 @@ import contextlib
 import itertools
 import json
 import re
-import tempfile
 import time
 from pathlib import Path
 
@@ -214,7 +213,7 @@ async def open_model(machine, registry):
         spaces = {n: Pods(await stack.enter_async_context(open_world(machine)), machine, registry) for n in 'xyz'}
         for name, space in spaces.items():
             await space.client.patch(NAMESPACES, space.namespace, {'metadata': {'labels': {'name': name}}})
-        yield Model(spaces, stack.enter_context(tempfile.TemporaryDirectory()))
+        yield Model(spaces, spaces['x'].host_path())
 
 
 @pytest.fixture

@@ -55,13 +55,15 @@ async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pod
     addresses = pods.kubectl('get', 'pods', '-l', 'app=web', '-o', 'jsonpath={.items[*].status.podIP}').split()
     script = '; '.join(patiently(f'wget -qO- {where}') for where in (*addresses, 'web:8080'))
     assert pods.sh('silent', script).splitlines() == [PAGE] * 4
+    assert condition(await pods.running('silent'), 'Ready') == 'False'
+    if pods.machine.is_private:  # these addresses are not the machine's
+        return
     service = await pods.client.get(SERVICES, 'web', pods.namespace)
     assert PAGE in await ask(service['spec']['clusterIP'], 8080)
     if 'ip_unprivileged_port_start' in pods.machine.printed:
         assert 'port-forward' in await pods.event('PodPortNotServed')
     else:
         assert PAGE in await ask(addresses[0], 80)
-    assert condition(await pods.running('silent'), 'Ready') == 'False'
 
 
 async def test_probes_reach_a_low_port_and_port_forward_the_localhost_of_the_pod(pods):
@@ -128,13 +130,13 @@ DATABASES = {
 
 
 @pytest.mark.parametrize('image', [pytest.param(n, marks=pytest.mark.needs('busybox', 'gosu', n)) for n in DATABASES])
-async def test_a_database_keeps_its_data_in_a_volume_over_a_new_pod(pods, image, tmp_path):
+async def test_a_database_keeps_its_data_in_a_volume_over_a_new_pod(pods, image):
     path, port, write, read = DATABASES[image]
     container = {
         'env': [{'name': 'POSTGRES_PASSWORD', 'value': 'x'}], 'volumeMounts': [{'name': 'v', 'mountPath': path}],
         **probed(tcpSocket={'port': port}),
     }  # fmt: skip
-    volumes = [{'name': 'v', 'hostPath': {'path': str(tmp_path / 'data')}}]
+    volumes = [{'name': 'v', 'hostPath': {'path': f'{pods.host_path()}/data'}}]
     for command in (write, read):
         await pods.create('db', image=image, container=container, volumes=volumes, terminationGracePeriodSeconds=30)
         assert first(await pods.ready('db'))['restartCount'] == 0

@@ -46,12 +46,13 @@ async def test_volumes_inside_read_only_volumes_are_mounted_and_stay_over_update
     assert found == ['two'] * 3 + ['inner'] * 6
 
 
-async def test_no_mount_point_is_made_in_a_read_only_host_path(pods, tmp_path):
-    volumes = [{'name': 'host', 'hostPath': {'path': str(tmp_path)}}, {'name': 'empty', 'emptyDir': {}}]
+async def test_no_mount_point_is_made_in_a_read_only_host_path(pods):
+    folder = pods.host_path()
+    volumes = [{'name': 'host', 'hostPath': {'path': folder}}, {'name': 'empty', 'emptyDir': {}}]
     container = mounted(('host', '/host', {'readOnly': True}), ('empty', '/host/new'))
     await pods.create('p', 'true', volumes=volumes, container=container)
     assert '/host/new: read-only file system' in ended(await pods.phase('p', 'Failed'))['message']
-    assert not [*tmp_path.iterdir()]
+    assert not os.listdir(folder)
 
 
 def host_paths(**paths):
