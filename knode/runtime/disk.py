@@ -2,46 +2,33 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterable, Iterator
+import subprocess
+import sys
+from collections.abc import Iterable
 from pathlib import Path
 
+import orjson
+import structlog
+
+from knode.node.linux import du, userns
 from knode.runtime.shim.logs import BACKLOG_SUFFIX
+
+log = structlog.get_logger('knode.disk')
 
 
 def usage(root: Path, *, skip: tuple[str, ...] = ()) -> tuple[int, int]:
-    """(bytes, inodes) below `root`, as `du` counts: blocks, not lengths, and links once. Mounts are not entered.
+    """(bytes, inodes) below `root`; see `du.measure`. skip: endings of the file names that do not count.
 
-    skip:  endings of the file names that do not count.
+    A tree in which a container has closed a directory to the agent's user is measured by a child process.
     """
-    total = count = 0
-    seen: set[int] = set()
-    try:
-        device = os.lstat(root).st_dev
-    except OSError:
-        return 0, 0
-    for stat in _walk(root, skip):
-        if stat.st_dev != device or (stat.st_nlink > 1 and stat.st_ino in seen):
-            continue
-        seen.add(stat.st_ino)
-        total, count = total + stat.st_blocks * 512, count + 1
-    return total, count
-
-
-def _walk(root: Path, skip: tuple[str, ...]) -> Iterator[os.stat_result]:
-    waiting = [str(root)]
-    while waiting:
+    found = du.measure(str(root), skip)
+    if found.closed and (ids := userns.available()) not in {None, userns.Ids.ROOT}:
+        argv = [sys.executable, '-I', '-S', du.__file__, str(ids), str(root), *skip]
         try:
-            entries = [entry for entry in os.scandir(waiting.pop()) if not entry.name.endswith(skip)]
-        except OSError:  # gone, or closed to us
-            continue
-        for entry in entries:
-            try:
-                if entry.is_dir(follow_symlinks=False):
-                    waiting.append(entry.path)
-                yield entry.stat(follow_symlinks=False)
-            except OSError:
-                continue
+            found = du.Measured(*orjson.loads(subprocess.run(argv, capture_output=True, check=True).stdout))  # noqa: S603
+        except (OSError, subprocess.CalledProcessError) as e:
+            log.warning('closed directories not measured', directory=str(root), err=str(getattr(e, 'stderr', e)))
+    return found.bytes, found.inodes
 
 
 def of_pod(root: Path, containers: Iterable[str], volumes: Iterable[str]) -> tuple[dict[str, int], dict[str, int], int]:

@@ -1,0 +1,63 @@
+"""Measures a directory tree as `du` does. Run as a program, it does so as root of the containers' user namespace.
+
+Standard library only, for a quick start.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from typing import NamedTuple
+
+
+class Measured(NamedTuple):
+    bytes: int
+    """Blocks, not lengths. A file with several links counts once."""
+    inodes: int
+    closed: bool
+    """Whether a part was closed to this user, and is missing from the figures."""
+
+
+def measure(root: str, skip: tuple[str, ...]) -> Measured:
+    """What is below `root`, without other file systems and the names that end in one of `skip`."""
+    total = count = 0
+    closed, waiting, seen = False, [root], set[int]()
+    try:
+        device = os.lstat(root).st_dev
+    except OSError:
+        return Measured(0, 0, closed)
+    while waiting:
+        try:
+            entries = [entry for entry in os.scandir(waiting.pop()) if not entry.name.endswith(skip)]
+        except OSError as e:  # gone, or closed
+            closed |= isinstance(e, PermissionError)
+            continue
+        for entry in entries:
+            try:
+                found = entry.stat(follow_symlinks=False)
+            except OSError as e:
+                closed |= isinstance(e, PermissionError)
+                continue
+            if found.st_dev != device or found.st_ino in seen:
+                continue
+            if entry.is_dir(follow_symlinks=False):
+                waiting.append(entry.path)
+            elif found.st_nlink > 1:
+                seen.add(found.st_ino)
+            total, count = total + found.st_blocks * 512, count + 1
+    return Measured(total, count, closed)
+
+
+def main() -> None:
+    """Arguments: the kind of ids, the root, and the endings to skip. Prints `Measured` as JSON."""
+    sys.path.insert(0, os.path.abspath(f'{__file__}/../../../..'))
+    from knode.node.linux import userns  # noqa: PLC0415 — found only now
+
+    ids, root, *skip = sys.argv[1:]
+    userns.enter(userns.Ids(ids))
+    print(json.dumps(measure(root, tuple(skip))))
+
+
+if __name__ == '__main__':
+    main()
