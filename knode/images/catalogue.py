@@ -15,6 +15,7 @@ from pathlib import Path
 
 from knode.images.reference import parse
 from knode.node.errors import ImageError, InvalidImageName
+from knode.standins.pages import PAGES
 
 DEFAULT_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 RUN_PY = str(Path(__file__).with_name('run.py'))
@@ -53,6 +54,8 @@ class Image:
     """Digest of the manifest or index in the registry."""
     borrowed: tuple[str, ...] = ()
     """Paths of the machine that are mounted read-only into its layers."""
+    pages: tuple[str, bytes] | None = None
+    """For the stand-in of a web server: the directory that it serves, and its `index.html`."""
 
 
 def _python(target: str) -> tuple[str, ...]:
@@ -66,7 +69,8 @@ NAMED: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     'curl': (('curl',), ()),
     'python': ((), (sys.executable,)),
     'hello': (_python('knode.standins.hello:main'), ()),
-    **dict.fromkeys(('nginx', 'httpd'), (_python('knode.standins.static:main'), ())),
+    'nginx': (_python('knode.standins.static:main'), ()),
+    'httpd': (_python('knode.standins.static:httpd'), ()),
     'nginx-unprivileged': (_python('knode.standins.static:unprivileged'), ()),
     'hello-app': (_python('knode.standins.echo:hello_app'), ()),
     'http-echo': (_python('knode.standins.echo:http_echo'), ()),
@@ -100,7 +104,7 @@ def stand_in(reference: str) -> Image | None:
     if repository not in _WELL_KNOWN_REPOS or name not in NAMED:
         return None
     entrypoint, cmd = NAMED[name]
-    return Image(reference, f'catalogue://{name}', entrypoint, cmd)
+    return Image(reference, f'catalogue://{name}', entrypoint, cmd, pages=PAGES.get(name))
 
 
 def existing_path(reference: str) -> str:

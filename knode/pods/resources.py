@@ -17,6 +17,8 @@ GUARANTEED_SCORE, BEST_EFFORT_SCORE = -997, 1000
 NODE_CRITICAL = 'system-node-critical'
 SYSTEM_CRITICAL_PRIORITY = 2_000_000_000
 NO_CORE_DUMPS = {'RLIMIT_CORE': (0, 0)}
+IMAGE_RLIMITS = NO_CORE_DUMPS | {'RLIMIT_NOFILE': (1 << 20, 1 << 30)}
+"""Images expect more open files than the 1024 of a login shell. The shim lowers both numbers to its own hard limit."""
 DATA_FACTOR, DATA_SPARE_BYTES = 2, 1 << 30
 
 

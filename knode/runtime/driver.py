@@ -152,7 +152,9 @@ class Root:
     merge_groups: bool = True
     """The user also gets the groups that the image lists it in."""
     volumes: Sequence[str] = ()
-    """Paths that stay writable below a read-only root."""
+    """Directories that are created if missing, and stay writable below a read-only root."""
+    sysctls: Mapping[str, str] = field(default_factory=dict)
+    """Paths below /proc/sys, each with the file that covers it if the container has that path."""
 
 
 @dataclass(frozen=True, slots=True)

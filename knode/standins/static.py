@@ -1,7 +1,7 @@
 """A static file server on port 80 of the pod: the stand-in for `nginx` and `httpd`.
 
-Where the kernel keeps ports below 1024 for root, it listens on 8080 and says so. It serves `$WEB_ROOT`, else what is
-mounted where those images look for their pages, else a page of its own; access lines have the common log format.
+Where the kernel keeps ports below 1024 for root, it listens on 8080 and says so. It serves `$WEB_ROOT`, else the
+directory where its image has its pages, else a page of its own; access lines have the common log format.
 """
 
 from __future__ import annotations
@@ -14,9 +14,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from knode.standins.ending import end_at
-
-PAGE = b'<!DOCTYPE html><html><head><title>Welcome</title></head><body><h1>Welcome to nginx!</h1></body></html>\n'
-ROOTS = ('/usr/share/nginx/html', '/usr/local/apache2/htdocs')
+from knode.standins.pages import HTTPD, NGINX
 
 
 class Files(SimpleHTTPRequestHandler):
@@ -24,36 +22,40 @@ class Files(SimpleHTTPRequestHandler):
         print(f'{self.client_address[0]} - - [{self.log_date_time_string()}] {format % args}', flush=True)
 
 
-def pages() -> Path:
-    """The directory to serve."""
-    given = os.environ.get('WEB_ROOT') or next((r for r in ROOTS if os.path.isdir(r)), '')
-    if given:
-        return Path(given)
+def pages(directory: str, index: bytes) -> Path:
+    """The directory to serve. A node without mount namespaces cannot provide the image's."""
+    given = os.environ.get('WEB_ROOT')
+    if given or (os.path.isdir(directory)):
+        return Path(given or directory)
     root = Path('html')
     root.mkdir(exist_ok=True)
     fd = os.open(root / 'index.html', os.O_WRONLY | os.O_CREAT, 0o644)
-    os.write(fd, PAGE)
+    os.write(fd, index)
     os.close(fd)
     return root
 
 
-def main() -> int:
+def main(site: tuple[str, bytes] = NGINX) -> int:
     try:
-        return serve(80)
+        return serve(80, pages(*site))
     except PermissionError:
         print('port 80 needs privilege on this host: listening on 8080', file=sys.stderr, flush=True)
-        return unprivileged()
+        return serve(8080, pages(*site))
+
+
+def httpd() -> int:
+    return main(HTTPD)
 
 
 def unprivileged() -> int:
-    return serve(8080)
+    return serve(8080, pages(*NGINX))
 
 
-def serve(port: int) -> int:
+def serve(port: int, directory: Path) -> int:
     """Serve the pages at this port. Raises PermissionError."""
     end_at(signal.SIGTERM, signal.SIGQUIT)
     address = os.environ.get('POD_IP', '127.0.0.1'), port
-    with ThreadingHTTPServer(address, partial(Files, directory=str(pages()))) as server:
+    with ThreadingHTTPServer(address, partial(Files, directory=str(directory))) as server:
         server.daemon_threads = True
         server.serve_forever()
     return 0

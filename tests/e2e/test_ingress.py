@@ -63,7 +63,7 @@ def test_an_ingress_answers_and_survives_the_death_of_proxy_agent_and_manager(ne
     until(lambda: status() == 200)
     for host in (f'{entry["ip"]}:{port}', entry['ip'], 'kubeling-ingress.kube-system'):
         page = cluster.kctl('exec', 'site', '--', sys.executable, '-c', FETCH, f'http://{host}/').stdout
-        assert '<h1>Welcome' in page  # of the machine's nginx, or of the stand-in where it has none
+        assert '<h1>Welcome' in page
 
     cluster.kill('node-1')
     for process in (killed := proxies(cluster)):

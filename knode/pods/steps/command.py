@@ -1,4 +1,7 @@
-"""The variables that the pod gives a container, and its command, which may refer to them (not to the image's)."""
+"""The variables that the pod gives a container, and its command, which may refer to them (not to the image's).
+
+Source: containerd internal/cri/opts/spec_opts.go (WithProcessArgs), runc libcontainer/env.go.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,10 @@ class Command:
         pod, c = state.pod, container.spec
         sources = await self._host.sources(pod, *references(c), own_network=state.own_network)
         env = environment(pod, c, self._host.downward(state.address), sources)
-        return replace(spec, env={**spec.env, **env}, argv=arguments(c, container.image, env)), ()
+        whole = {**spec.env, **env}
+        if spec.root is not None and whole.get('HOME') == '':  # as in runc, the user's account then names it
+            del whole['HOME']
+        return replace(spec, env=whole, argv=arguments(c, container.image, env)), ()
 
 
 def _expanded(words: Iterable[str], env: Mapping[str, str]) -> Iterator[str]:
@@ -38,7 +44,8 @@ def _expanded(words: Iterable[str], env: Mapping[str, str]) -> Iterator[str]:
 def arguments(c: Obj, image: Image, env: Mapping[str, str]) -> list[str]:
     """The container's argv. Raises RunError when neither the pod nor the image names a command."""
     command, args = ([*_expanded(c.get(key) or (), env)] for key in ('command', 'args'))
-    argv = command + args if command else [*image.entrypoint, *(args or image.cmd)]
+    entrypoint = () if image.entrypoint == ('',) else image.entrypoint  # clears that of a base image
+    argv = command + args if command else [*entrypoint, *(args or image.cmd)]
     if not argv:
         raise RunError('no command specified')
     return argv

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from knode.pods.host import Host
-from knode.pods.resources import NO_CORE_DUMPS, limits_of, oom_score, qos_class, rlimits
+from knode.pods.resources import IMAGE_RLIMITS, limits_of, oom_score, qos_class, rlimits
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec
@@ -21,7 +21,7 @@ class Limits:
         pod, c = state.pod, container.spec
         self._qos = self._qos or qos_class(pod['spec'])
         spec = replace(
-            spec, rlimits=NO_CORE_DUMPS if spec.root else rlimits(c), limits=limits_of(pod, c, self._host.pod_pids),
+            spec, rlimits=IMAGE_RLIMITS if spec.root else rlimits(c), limits=limits_of(pod, c, self._host.pod_pids),
             oom_score_adj=oom_score(pod, c, self._host.allocatable, self._qos),
             facts=replace(spec.facts, resources=c.get('resources') or {}),
         )  # fmt: skip

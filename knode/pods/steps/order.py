@@ -10,11 +10,13 @@ from knode.pods.steps.command import Command
 from knode.pods.steps.image import FromImage
 from knode.pods.steps.limits import Limits
 from knode.pods.steps.names import Names
+from knode.pods.steps.pages import Pages
 from knode.pods.steps.privileges import privileges
 from knode.pods.steps.processes import processes
 from knode.pods.steps.shared_memory import SharedMemory
 from knode.pods.steps.step import Step
 from knode.pods.steps.surroundings import surroundings
+from knode.pods.steps.sysctls import Sysctls
 from knode.pods.steps.termination import termination
 from knode.pods.steps.volumes import Mounts
 
@@ -28,7 +30,9 @@ def steps(host: Host) -> tuple[Step, ...]:
         Command(host),
         Limits(host),
         Mounts(host),
+        Pages(host),
         SharedMemory(host),
         Names(host),
         termination,
+        Sysctls(host),
     )

@@ -17,7 +17,8 @@ async def surroundings(state: PodState, container: Container, spec: ContainerSpe
     if spec.root is None:
         env |= _directories(state, spec)
     cwd = container.spec.get('workingDir') or env.get('HOME') or spec.cwd
-    return replace(spec, env={**spec.env, **env}, cwd=cwd), ()
+    # The image's own variables win, as in containerd: servers take the address to bind from `ENV HOSTNAME`.
+    return replace(spec, env={**env, **spec.env}, cwd=cwd), ()
 
 
 def _directories(state: PodState, spec: ContainerSpec) -> dict[str, str]:

@@ -12,7 +12,9 @@ from knode.runtime.driver import ContainerSpec, Mount
 
 async def termination(state: PodState, container: Container, spec: ContainerSpec) -> Described:
     target = container.spec.get('terminationMessagePath') or '/dev/termination-log'
-    if not state.driver.capabilities.isolates_fs or target in {m.target.rstrip('/') for m in spec.mounts}:
+    taken = {m.target.rstrip('/') for m in spec.mounts}
+    in_machines_dev = '/dev' in taken and target.startswith('/dev/')  # CSI plugins mount it; we create nothing there
+    if not state.driver.capabilities.isolates_fs or target in taken or in_machines_dev:
         return spec, ()
     file = state.paths.termination(spec.name, spec.attempt)
     if spec.attempt >= 2:

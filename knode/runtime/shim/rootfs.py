@@ -32,6 +32,7 @@ MASKED = tuple(filter(os.path.exists, (
 )))  # fmt: skip
 READ_ONLY = tuple(filter(os.path.exists, ('/proc/bus', '/proc/fs', '/proc/irq', '/proc/sys', '/proc/sysrq-trigger')))
 CONSOLE = '/dev/console'
+PROC_FILES = frozenset(f'/proc/{n}' for n in ('cpuinfo', 'diskstats', 'loadavg', 'meminfo', 'stat', 'swaps', 'uptime'))
 
 
 class Tree(NamedTuple):
@@ -49,18 +50,22 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
     view = spec.get('cgroup_view')
     system = [*_sysfs(writable=privileged, own_groups=bool(view)), *cgroup_view.trees(view, spec['env'])]
-    in_proc = list(cgroup_view.controller_list(view))
     devices = list(_devices(tty=tty, privileged=privileged))
-    volumes = [_volume(m, tree, privileged=privileged) for m, tree in sources]
+    volumes = sorted((_volume(m, tree, privileged=privileged) for m, tree in sources), key=lambda v: len(v.target))
+    sysctls = [Tree(kernel.copy_tree(file), path) for path, file in root.get('sysctls', {}).items()]
+    in_proc = [*filter(_may_cover_proc, volumes), *cgroup_view.controller_list(view), *sysctls]
+    volumes = [tree for tree in volumes if tree not in in_proc]
 
     sys.meta_path.clear()  # from here on an import would run the image's code with the shim's rights
     _pivot(root['upper'])
-    _make_dev(devices)
+    for path in root['volumes']:
+        _make_directory(path)
+    _make_dev(devices, 0 if privileged else MS_NODEV)
     for fd, target in system:
         kernel.attach_tree(fd, target)
     if spec['read_only_root']:
         _keep_writable(root['volumes'])
-    for tree in sorted(volumes, key=lambda v: len(v.target)):
+    for tree in volumes:
         _attach(tree)
     _make_directory(spec['cwd'])
     for mount, source in sources:
@@ -68,7 +73,8 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
             kernel.restrict(source, MS_RDONLY, recursive=False)
     kernel.attach_tree(proc, '/proc')  # last, because its magic links lead to whatever a process has open
     for fd, target in in_proc:
-        kernel.attach_tree(fd, target)
+        if os.access(target, os.F_OK):
+            kernel.attach_tree(fd, target)
     if not privileged:
         _mask()
     if spec['read_only_root']:
@@ -98,9 +104,21 @@ def _devices(*, tty: bool, privileged: bool) -> Iterator[Tree]:
 
 def _volume(mount: Mapping[str, Any], tree: int, *, privileged: bool) -> Tree:
     """A volume's mount, with nodev unless privileged: root may create device nodes, and nothing else blocks them."""
-    if not privileged:
+    if not privileged and not _is_usual_device(os.fstat(tree)):
         kernel.restrict(tree, MS_NODEV, recursive=True)
     return Tree(tree, os.path.normpath('/' + mount['target'].lstrip('/')))
+
+
+def _is_usual_device(found: os.stat_result) -> bool:
+    """Whether every container has this device anyway. Charts mount /dev/null over a file, and urandom over random."""
+    return stat.S_ISCHR(found.st_mode) and found.st_rdev in {os.stat(f'/dev/{name}').st_rdev for name in DEVICES}
+
+
+def _may_cover_proc(tree: Tree) -> bool:
+    """Whether runc allows this mount in /proc: the machine's own /proc, or one of a few files (`checkProcMount`)."""
+    if tree.target == '/proc':
+        return os.path.samestat(os.fstat(tree.fd), os.stat('/proc'))
+    return tree.target in PROC_FILES
 
 
 def _mount_overlay(root: Mapping[str, Any], flags: int) -> None:
@@ -143,8 +161,8 @@ def _make_directory(path: str) -> None:
         os.makedirs(os.path.realpath(path))
 
 
-def _make_dev(devices: Sequence[Tree]) -> None:
-    kernel.mount('tmpfs', '/dev', 'tmpfs', MS_NOSUID | MS_NODEV, 'mode=755,size=65536k')
+def _make_dev(devices: Sequence[Tree], flags: int) -> None:
+    kernel.mount('tmpfs', '/dev', 'tmpfs', MS_NOSUID | flags, 'mode=755,size=65536k')
     for device in devices:
         _make_like(device.fd, device.target)
         kernel.attach_tree(*device)
