@@ -61,7 +61,8 @@ def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
     first = int(remedies.setting(disk, FIRST_PORT) or 0)
     if os.geteuid() != 0 and first > 0:
         have = f"pods' ports below {first} are reached by pods, not by this machine"
-        remedy = '' if remedies.in_docker(disk) else remedies.sysctl({FIRST_PORT: '0'})
+        option = f'(on the host) docker run --sysctl {FIRST_PORT}=0 …'
+        remedy = option if remedies.in_docker(disk) else remedies.sysctl({FIRST_PORT: '0'})
         yield Row('ports', f'pods cannot listen below {first}' if 'network' in can.refusals else have, remedy)
 
 

@@ -39,7 +39,8 @@ def sysctl(values: Mapping[str, str]) -> str:
 
 
 def in_docker(disk: Disk) -> bool:
-    return disk.exists(Path('/.dockerenv'))
+    """Docker's marker alone proves nothing: a machine that was made from an image has it too."""
+    return disk.exists(Path('/.dockerenv')) and b' /etc/hostname ' in disk.read(Path('/proc/self/mountinfo'))
 
 
 def namespaces(disk: Disk) -> str:

@@ -58,7 +58,9 @@ DOCKER = (
     'docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined '
     '--security-opt systempaths=unconfined …'
 )
-UBUNTU, IN_DOCKER = {'kernel__apparmor_restrict_unprivileged_userns': '1'}, {'__.dockerenv': ''}
+UBUNTU = {'kernel__apparmor_restrict_unprivileged_userns': '1'}
+FROM_IMAGE = {'__.dockerenv': '', '__proc__self__mountinfo': '21 1 8:1 / / rw'}
+IN_DOCKER = FROM_IMAGE | {'__proc__self__mountinfo': '22 21 8:1 /hostname /etc/hostname rw'}
 
 
 @pytest.mark.parametrize(
@@ -66,6 +68,7 @@ UBUNTU, IN_DOCKER = {'kernel__apparmor_restrict_unprivileged_userns': '1'}, {'__
     [
         ({'user__max_user_namespaces': '0'}, f'sysctl -w user.max_user_namespaces=15000 {KEPT}'),
         (UBUNTU, PROFILE),
+        (UBUNTU | FROM_IMAGE, PROFILE),
         (UBUNTU | {'kernel__unprivileged_userns_clone': '0'},
          f'sysctl -w kernel.unprivileged_userns_clone=1 {KEPT} && {PROFILE}'),
         (IN_DOCKER, f'(on the host) {DOCKER}'),
