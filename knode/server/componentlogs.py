@@ -8,7 +8,6 @@ import mmap
 import os
 import re
 from collections.abc import AsyncGenerator, Callable
-from typing import BinaryIO
 
 from kcore.contracts.components import Run, Runs
 from knode.logs.live.records import Formatter, LogOptions
@@ -36,40 +35,44 @@ async def read_log(runs: Runs, run: Run, options: LogOptions, ended: Callable[[]
 
 
 async def _blocks(runs: Runs, run: Run, tail: int | None, ended: Callable[[], bool]) -> AsyncGenerator[bytes]:
-    is_latest = run is runs.latest
-    path = runs.log if is_latest or _inode(runs.log) == runs.latest.log_inode else f'{runs.log}.1'
-    if not (_inode(path) if is_latest else _inode(path) == runs.latest.log_inode):
+    """Blocks of whole lines. The previous run ends where the latest begins, which may be in the rotated file."""
+    is_latest, border = run is runs.latest, runs.latest.log_inode
+    path = runs.log if is_latest or _inode(runs.log) == border else f'{runs.log}.1'
+    try:
+        fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    except FileNotFoundError:
         return
-    with open(path, 'rb') as file:  # noqa: ASYNC230 — a local file, read in small pieces
-        found = os.fstat(file.fileno())
+    try:
+        found = os.fstat(fd)
+        if not is_latest and found.st_ino != border:
+            return
         end = found.st_size if is_latest else min(found.st_size, runs.latest.log_offset)
-        start = min(end, run.log_offset) if found.st_ino == run.log_inode else 0
-        file.seek(start if tail is None else _tail(file, start, end, tail))
-        while file.tell() < end and (block := _lines(file, min(READ_BYTES, end - file.tell()))):
-            yield block
-        over = not is_latest or ended()
-        while not over:
+        at = min(end, run.log_offset) if found.st_ino == run.log_inode else 0
+        at = at if tail is None else _tail(fd, at, end, tail)
+        over, rotated = not is_latest or ended(), False
+        while True:
+            while block := os.pread(fd, min(READ_BYTES, end - at), at):
+                lines = block[: block.rfind(b'\n') + 1] or block
+                at += len(lines)
+                yield lines
+            if over or rotated:
+                break
             await asyncio.sleep(POLL_S)
-            over, rotated = ended(), _inode(path) not in {0, os.fstat(file.fileno()).st_ino}
-            while block := _lines(file, READ_BYTES):
+            over, rotated = ended(), _inode(path) not in {0, found.st_ino}  # first, so that the read has the last write
+            end = max(at, os.fstat(fd).st_size)
+    finally:
+        os.close(fd)
+    if rotated:
+        async with contextlib.aclosing(_blocks(runs, run, None, ended)) as newer:
+            async for block in newer:
                 yield block
-            if rotated:
-                async with contextlib.aclosing(_blocks(runs, run, None, ended)) as newer:
-                    async for block in newer:
-                        yield block
-                return
 
 
-def _lines(file: BinaryIO, size: int) -> bytes:
-    block = file.read(size)
-    return block if block.endswith(b'\n') else block + file.readline(READ_BYTES)
-
-
-def _tail(file: BinaryIO, start: int, end: int, lines: int) -> int:
+def _tail(fd: int, start: int, end: int, lines: int) -> int:
     """The offset of the last lines between two offsets."""
     if start == end:
         return start
-    with mmap.mmap(file.fileno(), end, access=mmap.ACCESS_READ) as text:
+    with mmap.mmap(fd, end, access=mmap.ACCESS_READ) as text:
         at = end - 1
         while lines and at >= 0:
             at, lines = text.rfind(b'\n', start, at), lines - 1
