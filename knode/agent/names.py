@@ -19,7 +19,7 @@ from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
 from knode.network.dns.clusterset import ClusterSetZone
-from knode.network.dns.forward import Forwarder, from_machine
+from knode.network.dns.forward import Forwarder, dial
 from knode.network.dns.server import DnsServer
 from knode.network.dns.settings import Settings
 from knode.network.dns.zone import Sources, Zone, backends, cluster_ip
@@ -40,9 +40,9 @@ KEY = f'{NAMESPACE}/{SERVICE}'
 class NameService:
     def __init__(
         self, config: NodeConfig, client: Client, known: Known, *, services: Informer, slices: Informer,
-        networks: PodNetworks | None, listeners: Listeners, registry: CollectorRegistry,
+        networks: PodNetworks | None, listeners: Listeners, registry: CollectorRegistry, nodes: Informer | None,
     ) -> None:  # fmt: skip
-        """services, slices: mirrors of `known`. networks: the pods' own networks; None if no pod has one."""
+        """services, slices, nodes: mirrors of `known`. networks: the pods' own networks; None if no pod has one."""
         self._config, self._env, self._networks, self._listeners = config, client.env, networks, listeners
         watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
         self.namespaces = namespaces = known.mirror(watch)
@@ -64,7 +64,7 @@ class NameService:
         self._server = DnsServer(self._env, zone, forwarder, registry, split_address(config.listen)[0])
         self._changed = asyncio.Event()
         services.on_change(self._on_service)
-        settings = Settings(config, client, self._server.names)
+        settings = Settings(config, client, self._server.names, nodes)
         self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': settings.run}
         """The tasks that talk to the API."""
         self.servers: Tasks = {'name server': self._serve}
@@ -113,11 +113,14 @@ class NameService:
 
     async def _connect(self, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
         """Connect to the server of a stub domain. The machine may reach neither a ClusterIP nor port 53 of a pod."""
-        found = [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]
-        host, port = self._env.rng.choice(found) if found else (host, port)
+        networks = self._networks
         try:
-            if self._networks is not None and self._networks.has(host):
-                return await self._networks.connect(host, port, kind=kind)
+            if networks is not None and networks.node is not None and networks.node.covers(host):
+                return await dial(host, port, kind, await networks.node.socket(kind))
+            if found := [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]:
+                host, port = self._env.rng.choice(found)
+            if networks is not None and networks.has(host):
+                return await networks.connect(host, port, kind=kind)
         except NetworkError as e:
             raise OSError(str(e)) from e
-        return await from_machine(host, port, kind)
+        return await dial(host, port, kind)

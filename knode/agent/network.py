@@ -103,20 +103,22 @@ class ServiceNetwork:
         self._tasks: Tasks = {'watch endpoint slices': slices.run, 'saved services': known.run}
         self._links: list[Mesh | ClusterSet] = []
         self._mesh: Mesh | None = None
+        nodes = None
         side = self._side(client, pool, workers, pods=pods, slices=slices)
         warn = partial(self._events.event, reference(config.name), 'Warning')
         if networks is not None and side is not None and _faces_other_machines(config):
             from knode.network.mesh import mesh as meshes  # noqa: PLC0415 — a local cluster has no other machines
 
-            nodes = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
+            watch = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
+            nodes = known.mirror(watch)
             self._mesh = mesh = meshes.Mesh(
                 config, env, client, keeper=keeper, pool=pool, pods=known_pods, slices=self._slices, networks=networks,
-                services=services, nodes=known.mirror(nodes), warn=warn,
+                services=services, nodes=nodes, warn=warn,
             )  # fmt: skip
             if networks.node is None:
                 side.found = mesh.offers.set
             self._links.append(mesh)
-            self._tasks['watch nodes'] = nodes.run
+            self._tasks['watch nodes'] = watch.run
         if config.tls_cert and client.config.client_cert and (port := split_address(config.listen)[1]):
             address = keeper.address, port + PORT_OFFSET
             keeper.annotations[CARRIER_ANNOTATION] = '{}:{}'.format(*address)
@@ -143,7 +145,7 @@ class ServiceNetwork:
         if config.dns_listen:
             names = NameService(
                 config, client, known, services=services, slices=self._slices, networks=networks, listeners=listeners,
-                registry=registry,
+                registry=registry, nodes=nodes,
             )  # fmt: skip
             self._servers |= names.servers
             self._tasks |= names.tasks

@@ -26,9 +26,7 @@ class Unanswered(Exception):
     """No server had an answer."""
 
 
-async def from_machine(
-    host: str, port: int, kind: socket.SocketKind, sock: socket.socket | None = None
-) -> socket.socket:
+async def dial(host: str, port: int, kind: socket.SocketKind, sock: socket.socket | None = None) -> socket.socket:
     """A `Connect` in the machine's network, or with the given socket."""
     sock = sock or socket.socket(socket.AF_INET6 if ':' in host else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
     try:
@@ -40,7 +38,7 @@ async def from_machine(
 
 
 class Forwarder:
-    def __init__(self, servers: Callable[[], list[str]], connect: Connect = from_machine) -> None:
+    def __init__(self, servers: Callable[[], list[str]], connect: Connect = dial) -> None:
         """servers: returns entries like `address` or `address#port`. Each query calls it, as a machine may move.
 
         connect: reaches the servers of stub domains, which may be in the cluster.
@@ -52,7 +50,7 @@ class Forwarder:
         how, kind = (_over_tcp, socket.SOCK_STREAM) if stream else (_over_udp, socket.SOCK_DGRAM)
         ways: list[tuple[str, Connect]] = []
         for given in servers:
-            ways += [(one, from_machine) for one in self._servers()] if given == MACHINE else [(given, self._connect)]
+            ways += [(one, dial) for one in self._servers()] if given == MACHINE else [(given, self._connect)]
         for server, connect in ways * ROUNDS:
             host, _, port = server.partition('#')
             try:

@@ -12,7 +12,7 @@ import structlog
 
 from kclient.api import Client
 from kclient.events import EventRecorder
-from kclient.informer import InformerSet, strip_managed_fields
+from kclient.informer import Informer, InformerSet, strip_managed_fields
 from kcore.contracts.clusterdns import CONFIGMAPS as SETTINGS
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.simulation import REAL_NODES
@@ -27,6 +27,8 @@ from knode.node.config import NodeConfig
 log = structlog.get_logger('knode.dns')
 
 FILE, VERSION = 'names.json', 1
+PAUSE_S = 1.0
+"""Changes are gathered for this time after a write, since many nodes may join at once."""
 
 
 def _slim(obj: Obj) -> None:
@@ -36,22 +38,32 @@ def _slim(obj: Obj) -> None:
         obj['status'] = {'addresses': obj['status'].get('addresses')}
 
 
+def _address(node: Obj) -> str:
+    return next((a['address'] for a in status_of(node).get('addresses') or () if a['type'] == 'InternalIP'), '')
+
+
 class Settings:
-    def __init__(self, config: NodeConfig, client: Client, names: Names) -> None:
+    def __init__(self, config: NodeConfig, client: Client, names: Names, nodes: Informer | None = None) -> None:
+        """nodes: the agent's watch of real nodes, if it has one. Else only their addresses are watched and kept."""
         self._names, self._own, self._env = names, config.cluster_dns, client.env
         self._events = EventRecorder(client, client.env, SERVICE, config.name)
         self._disk, self._path = client.env.disk, config.data_dir / FILE
         self._informers = informers = InformerSet(client, transform=_slim)
-        self._nodes = informers.get(NODES, label_selector=REAL_NODES)
+        self._nodes = nodes or informers.get(NODES, label_selector=REAL_NODES)
         self._maps = [
             informers.get(CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={name}') for name in SETTINGS
         ]
         self._changed = asyncio.Event()
-        for informer in informers:
+        self._nodes.on_change(self._on_node)
+        for informer in self._maps:
             informer.on_change(lambda old, new: self._changed.set())
         self._state: Obj = {'version': VERSION, 'files': {}, 'nodes': {}}
         self._restore()
         self._tried = self._state['files']
+
+    def _on_node(self, old: Obj | None, new: Obj | None) -> None:
+        if _address(old or {}) != _address(new or {}):
+            self._changed.set()
 
     def _restore(self) -> None:
         try:
@@ -69,23 +81,20 @@ class Settings:
         async with asyncio.TaskGroup() as group:
             self._informers.start(group)
             start_restarting(group, 'events of names', self._events.run, self._env)
-            await self._informers.synced()
+            for informer in (self._nodes, *self._maps):
+                await informer.synced()
             while True:
                 self._changed.clear()
                 if (state := self._state | {'files': await self._files(), 'nodes': self._addresses()}) != self._state:
                     self._state = state
                     self._names.set_nodes(state['nodes'])
                     await self._save()
+                    await asyncio.sleep(PAUSE_S)
                 await self._changed.wait()
         raise AssertionError('nothing ends the loop')
 
     def _addresses(self) -> dict[str, str]:
-        return {
-            name_of(node): one['address']
-            for node in self._nodes.store.list()
-            for one in reversed(status_of(node).get('addresses') or ())
-            if one['type'] == 'InternalIP'
-        }
+        return {name_of(node): _address(node) for node in self._nodes.store.list()}
 
     async def _files(self) -> Obj:
         """Apply the ConfigMaps if they have changed and are good. Returns the keys that are in effect."""
