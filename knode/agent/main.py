@@ -139,7 +139,8 @@ def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) ->
         from knode.runtime.node_root import NodeRoot  # noqa: PLC0415 — only this mode needs it
 
         root = NodeRoot(config, env, driver.errand, machine_id=machine.machine_id, logs=logs.root)
-    images, checkpoints = open_images(config, env), Checkpoints(env, config.data_dir)
+    images = open_images(config, env, networks.node if networks else None)
+    checkpoints = Checkpoints(env, config.data_dir)
     return Platform(machine, drivers, images, checkpoints, log_directory=logs, node_root=root)
 
 

@@ -9,15 +9,16 @@ from kcore.env import Env
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
 from knode.images.store import ImageStore
+from knode.network.netns.node import NodeNetwork
 from knode.node.config import NodeConfig
 from knode.node.machine import architecture
 
 
-def open_images(config: NodeConfig, env: Env) -> ImageStore:
+def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None) -> ImageStore:
     shared = (config.image_dir or config.data_dir / 'layers').absolute()
     hosts = Hosts.of(config.registry_mirrors, config.insecure_registries)
     docker_config = Path(os.environ.get('DOCKER_CONFIG') or os.path.expanduser('~/.docker'))
-    registry = RegistryImages(env, Place(shared, config.name, architecture(), hosts, docker_config))
+    registry = RegistryImages(env, Place(shared, config.name, architecture(), hosts, docker_config, network))
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls
     return ImageStore(
         env, config.data_dir / 'images', registry=registry, sources=config.image_sources, at_once=at_once, shared=shared

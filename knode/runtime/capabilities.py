@@ -47,7 +47,8 @@ def encoded(rows: tuple[Row, ...]) -> str:
 
 def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
     unlock = remedies.namespaces(disk) if can.ids is None else ''
-    unmask = f'(on the host) {remedies.DOCKER_RUN} …' if remedies.in_docker(disk) else ''
+    masked = 'pids' in can.refusals and remedies.in_docker(disk)  # /proc/sys is then read-only, too
+    unmask = f'(on the host) {remedies.DOCKER_RUN} …' if masked else ''
 
     def own(what: str, have: str, without: str, why: str, remedy: str) -> Row:
         return Row(what, f'{without} ({why})', remedy) if why else Row(what, have)
@@ -56,7 +57,7 @@ def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
     yield own('images', 'of registries, each container with its own files', NO_IMAGES, images, for_images)
     yield _users(can.ids) if can.ids is not None else Row('users', "only the agent's", unlock)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
-    yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''), unlock)
+    yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''), unlock or unmask)
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
     first = int(remedies.setting(disk, FIRST_PORT) or 0)
     if os.geteuid() != 0 and first > 0:

@@ -16,8 +16,9 @@ from kcore.network.http import session
 from knode.images.registry.client import Repository, Web
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.proxies import proxy_of, speak_socks
+from knode.images.registry.proxies import proxy_of
 from knode.images.registry.reach import Reach
+from knode.images.registry.routes import add_routes
 from knode.node.errors import RegistryUnreachable
 
 
@@ -77,9 +78,9 @@ async def proxy(serve):
         yield f'127.0.0.1:{server.sockets[0].getsockname()[1]}'
 
 
-async def manifest(hosts):
+async def manifest(hosts, node=None):
     async with session(Env.real()) as http:
-        speak_socks(http.connector)
+        add_routes(http.connector, node)
         repository = Repository(Web(Env.real(), hosts, http), hosts.endpoints('r.test')[0], 'app', None, Keyring())
         return await (await repository.request('GET', 'manifests/1', {})).read()
 
@@ -111,6 +112,14 @@ async def test_a_proxy_without_a_scheme_is_asked_and_its_refusal_does_not_show_i
         monkeypatch.setenv('HTTPS_PROXY', f'u:password@{address}')
         with pytest.raises(RegistryUnreachable, match=r'manifests/1": the proxy answered 407 Who$'):
             await manifest(Hosts())
+
+
+async def test_a_registry_in_a_private_cluster_is_reached_from_the_nodes_network(served):
+    served.content.image('app', '1', [])
+    connect = AsyncMock(return_value=socket.create_connection(('127.0.0.1', URL(f'//{served.address}').port)))
+    node = SimpleNamespace(covers=lambda host: host == '127.0.0.2', connect=connect)
+    assert b'schemaVersion' in await manifest(Hosts.of({'r.test': 'http://127.0.0.2:9'}, []), node)
+    connect.assert_awaited_once_with('127.0.0.2', 9)
 
 
 async def test_a_registry_is_reachable_although_its_first_addresses_are_not(monkeypatch):

@@ -19,10 +19,11 @@ from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.installer import Installer, Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.proxies import speak_socks
 from knode.images.registry.puller import Puller
 from knode.images.registry.reach import Reach
 from knode.images.registry.records import Records, StoredImage
+from knode.images.registry.routes import add_routes
+from knode.network.netns.node import NodeNetwork
 from knode.node.errors import ImageError
 from knode.node.linux import userns
 from knode.runtime.capabilities import NO_NAMESPACE, NO_OVERLAY
@@ -40,6 +41,8 @@ class Place:
     hosts: Hosts
     docker_config: Path
     """Directory of Docker's config.json."""
+    network: NodeNetwork | None = None
+    """The node's own network in a private cluster."""
 
 
 class RegistryImages:
@@ -136,7 +139,7 @@ class RegistryImages:
         if self._http is None:
             self._http = session(self._env, auto_decompress=False, read_bufsize=READ_BYTES)
             assert self._http.connector is not None
-            speak_socks(self._http.connector)
+            add_routes(self._http.connector, self.place.network)
         return self._http
 
 

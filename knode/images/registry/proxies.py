@@ -5,19 +5,12 @@ Source: golang.org/x/net/http/httpproxy.
 
 from __future__ import annotations
 
-import asyncio
 import ipaddress
 import os
-import ssl
-from typing import TYPE_CHECKING, Any
 
-import aiohttp
 from yarl import URL
 
 from knode.images.registry.hosts import is_local
-
-if TYPE_CHECKING:
-    from aiohttp.client_proto import ResponseHandler
 
 SOCKS = frozenset(('socks5', 'socks5h'))
 """With either scheme the proxy resolves the names."""
@@ -53,33 +46,3 @@ def _exempts(entry: str, url: URL) -> bool:
         return ipaddress.ip_address(host) in ipaddress.ip_network(name.strip('[]'), strict=False)
     except ValueError:
         return name in {'*', host} or host.endswith('.' + name.removeprefix('*.').removeprefix('.'))
-
-
-def speak_socks(connector: aiohttp.BaseConnector) -> None:
-    """Make a connector use SOCKS proxies, which aiohttp does not know."""
-    directly = connector._create_connection
-
-    async def create(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
-        proxy = proxy_of(req.url)
-        if proxy is None or proxy.scheme not in SOCKS:
-            return await directly(req, traces, timeout)
-        async with asyncio.timeout(timeout.sock_connect):
-            return await _through(proxy, req, connector._factory())
-
-    connector._create_connection = create  # type: ignore[method-assign]
-
-
-async def _through(proxy: URL, request: aiohttp.ClientRequest, protocol: ResponseHandler) -> ResponseHandler:
-    from python_socks import ProxyError, ProxyType  # noqa: PLC0415 — few nodes have such a proxy
-    from python_socks.async_.asyncio import Proxy  # noqa: PLC0415
-
-    socks = Proxy(ProxyType.SOCKS5, proxy.host or '', proxy.port or 0, proxy.user, proxy.password, rdns=True)
-    tls: dict[str, Any] = {'ssl': request.ssl, 'server_hostname': request.host} if request.is_ssl() else {}
-    try:
-        sock = await socks.connect(request.host, request.port or 0)
-        await asyncio.get_running_loop().create_connection(lambda: protocol, sock=sock, **tls)
-    except ssl.CertificateError as e:
-        raise aiohttp.ClientConnectorCertificateError(request.connection_key, e) from e
-    except (OSError, ProxyError) as e:
-        raise aiohttp.ClientConnectionError(f'socks connect {proxy.host}:{proxy.port}: {e}') from e
-    return protocol

@@ -90,7 +90,8 @@ def test_the_remedy_for_images_fits_the_reason():
 
 
 def test_a_masked_proc_has_a_remedy_only_in_docker():
-    assert rows(Ids.SINGLE, {'pids': 'refused'}, **IN_DOCKER)['processes'][1] == f'(on the host) {DOCKER}'
+    found = rows(Ids.SINGLE, {'pids': 'refused', 'network': 'read-only'}, **IN_DOCKER)
+    assert found['processes'][1] == found['network'][1] == f'(on the host) {DOCKER}'
     assert rows(Ids.SINGLE, {'pids': 'refused'}, **UBUNTU)['processes'][1] == ''
 
 

@@ -1,0 +1,55 @@
+"""Two ways to a registry that aiohttp does not know: a SOCKS proxy, and the private network of the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from socket import socket
+from typing import TYPE_CHECKING, Any
+
+import aiohttp
+from yarl import URL
+
+from knode.images.registry.proxies import SOCKS, proxy_of
+
+if TYPE_CHECKING:
+    from aiohttp.client_proto import ResponseHandler
+
+    from knode.network.netns.node import NodeNetwork
+
+
+def add_routes(connector: aiohttp.BaseConnector, node: NodeNetwork | None) -> None:
+    """node: the node's own network, from which it reaches a registry in a pod; None if it has the machine's."""
+    directly = connector._create_connection
+
+    async def create(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
+        proxy, host, port = proxy_of(req.url), req.host, req.port or 0
+        if proxy is not None and proxy.scheme in SOCKS:
+            opening = _through(proxy, host, port)
+        elif proxy is None and node is not None and node.covers(host):
+            opening = node.connect(host, port)
+        else:
+            return await directly(req, traces, timeout)
+        tls: dict[str, Any] = {'ssl': req.ssl, 'server_hostname': host} if req.is_ssl() else {}
+        try:
+            async with asyncio.timeout(timeout.sock_connect):
+                made = await asyncio.get_running_loop().create_connection(connector._factory, sock=await opening, **tls)
+        except ssl.CertificateError as e:
+            raise aiohttp.ClientConnectorCertificateError(req.connection_key, e) from e
+        except OSError as e:
+            raise aiohttp.ClientConnectionError(f'dial tcp {host}:{port}: {str(e) or "no answer"}') from e
+        return made[1]
+
+    connector._create_connection = create  # type: ignore[method-assign]
+
+
+async def _through(proxy: URL, host: str, port: int) -> socket:
+    """A connection through a SOCKS proxy, which resolves the name. Raises OSError."""
+    from python_socks import ProxyError, ProxyType  # noqa: PLC0415 — few nodes have such a proxy
+    from python_socks.async_.asyncio import Proxy  # noqa: PLC0415
+
+    socks = Proxy(ProxyType.SOCKS5, proxy.host or '', proxy.port or 0, proxy.user, proxy.password, rdns=True)
+    try:
+        return await socks.connect(host, port)
+    except ProxyError as e:
+        raise OSError(f'proxy {proxy.host}:{proxy.port}: {e}') from e
