@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -80,6 +79,13 @@ def _directory(state: PodState, container: str) -> Path:
 
 def _written(directory: Path) -> Iterator[tuple[str, str]]:
     for name in (*CEILINGS, *EXACT):
-        with suppress(FileNotFoundError), open(directory / name, 'rb') as file:
-            if os.fstat(file.fileno()).st_mtime and (found := _NUMBER.match(file.read(64) + b'\n')):
-                yield name, found[1].decode()
+        try:
+            fd = os.open(directory / name, os.O_RDONLY | os.O_CLOEXEC)
+        except FileNotFoundError:
+            continue
+        try:
+            found = _NUMBER.match(os.read(fd, 64) + b'\n') if os.fstat(fd).st_mtime else None
+        finally:
+            os.close(fd)
+        if found:
+            yield name, found[1].decode()
