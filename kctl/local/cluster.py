@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import os
 import re
 import socket
 from collections.abc import Iterable
@@ -34,6 +35,7 @@ from kctl.local.layout import (
 )
 from kctl.local.processes import in_a_fork
 from kctl.local.stopping import stop_leftovers
+from knode.node.linux import userns
 
 NAME = re.compile(r'[a-z](?:[-a-z0-9]{0,48}[a-z0-9])?')
 """The pattern of a cluster's name."""
@@ -132,6 +134,13 @@ def _optional_parts(text: str) -> tuple[str, ...]:
     if not named <= set(OPTIONAL):
         raise ClusterError(f'--without must be controllers, scheduler or both with a comma between, not {text!r}.')
     return tuple(sorted(named))
+
+
+def ask_for_user_ids(kind: str) -> None:
+    """Have the node agents that this process starts convert their data. They record the result. Raises ClusterError."""
+    if kind == userns.Ids.RANGE and userns.available() in {None, userns.Ids.SINGLE}:
+        raise ClusterError('--user-ids range needs the package uidmap, and a range in /etc/subuid and /etc/subgid.')
+    os.environ['KNODE_USER_IDS'] = kind
 
 
 def has_own_store(layout: Layout) -> ClusterError:

@@ -26,7 +26,7 @@ from kctl.local.components import ENTRIES, Component
 from kctl.local.layout import CONFIG_FILE, PRIVATE, ClusterError, Role
 
 SECTIONS: tuple[Role, ...] = ('store', 'api', 'manager', 'node')
-COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'recover'})
+COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'recover', 'user-ids'})
 PASSED_ON = frozenset({'volume-dir'})
 """Settings whose variable `kctl` turns into a flag."""
 USER_KEYS = ('pod-network', 'cluster-cidr', 'service-cidr', 'image-sources', 'registry-mirror', 'insecure-registry')

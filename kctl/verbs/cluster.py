@@ -57,6 +57,11 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
         '--without', metavar='PARTS', help="Leave out controllers, scheduler or both, to run others; '' runs all."
     ),
     click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).'),
+    click.option(
+        '--user-ids',
+        type=click.Choice(['single', 'range']),
+        help='Without root: convert the volumes for one user id in each container, or for a range (uidmap).',
+    ),
     network_options,
     image_options,
     programs_option('allow'),
@@ -123,6 +128,8 @@ def _start(
 
     env = Env.real()
     progress = Progress(env)
+    if user_ids := wishes.pop('user_ids'):
+        cluster.ask_for_user_ids(user_ids)
     layout = cluster.shape(data_dir.resolve(), env, **wishes)
     if restart:  # only now, so that a wrong option leaves the cluster running
         down.down(layout, env, progress.say)
@@ -140,7 +147,7 @@ def _start(
                 asyncio.run(starting.up(layout, reports, env, progress))
             if new and layout.nodes and wishes['pod_network'] is None:
                 progress.say(hints.FOR_CHARTS)
-        elif with_parent or layout != Layout.load(layout.data, env):
+        elif with_parent or user_ids or layout != Layout.load(layout.data, env):
             how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
             raise ClusterError(f'the cluster in {layout.data} already runs with other settings; {how}.')
     if example:

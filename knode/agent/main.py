@@ -33,6 +33,7 @@ from knode.agent.shutdown import phases_of, shut_down
 from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.handlers import ImageHandlers
 from knode.images.settings import open_images
+from knode.localvolumes import ownership
 from knode.localvolumes.keeper import VolumeKeeper
 from knode.logs.directory import LogDirectory
 from knode.logs.store.service import LogService
@@ -83,6 +84,7 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     with closing(Handover(config.data_dir)) as handover:
         if config.take_over:
             handover.take()
+        await ownership.settle(config, env)
         async with Client(access, env, user_agent=f'knode/{config.name}', observe=observe) as client:
             await serve(config, env, client, ready, metrics=metrics, handover=handover)
 
@@ -121,7 +123,7 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
     private = None
     if pool.private is not None:
         private = Private(config.name, lambda: pool.node, pool.private, IPv4Network(config.service_cidr))
-    return PodNetworks(env, short_hash(min(client.config.servers)), userns.available(), private)
+    return PodNetworks(env, short_hash(min(client.config.servers)), userns.in_use(), private)
 
 
 def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:

@@ -15,7 +15,7 @@ from knode.node.machine import architecture
 
 
 def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None) -> ImageStore:
-    shared = (config.image_dir or config.data_dir / 'layers').absolute()
+    shared = config.layer_store
     hosts = Hosts.of(config.registry_mirrors, config.insecure_registries)
     docker_config = Path(os.environ.get('DOCKER_CONFIG') or os.path.expanduser('~/.docker'))
     registry = RegistryImages(env, Place(shared, config.name, architecture(), hosts, docker_config, network))

@@ -43,7 +43,7 @@ class VolumeKeeper:
         """announce: takes labels and annotations for the Node."""
         self._announce, self._root = announce, root
         self._config, self._client, self._env = config, client, client.env
-        self.store = Store((config.volume_dir or config.data_dir / 'persistent-volumes').absolute())
+        self.store = Store(config.volume_store)
         self.routes = VolumeHandlers(self.store, self._env).routes()
         self._id = ''
         self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=RETRY_BASE_S, cap_s=RETRY_CAP_S)

@@ -18,6 +18,7 @@ from typing import Any
 from knode.images.layers.overlay import sync
 from knode.images.layers.tree import remove
 from knode.localvolumes import archive, quota, trees
+from knode.runtime.shim.contract import UNOWNED
 
 DATA, DRAFT = 'data', 'draft'
 COPY_ATTEMPTS = 3
@@ -186,6 +187,31 @@ def give_to_group(path: str, gid: int, always: bool) -> Status:
         ranges = [map(int, line.split()) for line in os.read(fd, 1 << 16).splitlines()]
     mapped = os.geteuid() == 0 and any(first <= gid < first + count for first, _, count in ranges)
     trees.give_to_group(f'{path}/.', gid if mapped else os.getegid(), always=always)
+    return {}
+
+
+def give_to_root(path: str) -> Status:
+    """Give a tree to the one id that containers will have."""
+    for entry in _all_of(path):
+        if entry.stat.st_uid or entry.stat.st_gid:
+            os.chown(entry.pinned, 0, 0)
+    return {}
+
+
+def mark_unowned(path: str) -> Status:
+    """Mark a tree that was written with one id for `knode.runtime.shim.adoption`."""
+    for entry in _all_of(path):
+        if entry.is_directory:
+            os.setxattr(entry.pinned, UNOWNED, b'')
+    return {}
+
+
+def _all_of(path: str) -> Iterator[trees.Entry]:
+    return trees.walk(os.path.realpath(path)) if os.path.exists(path) else iter(())
+
+
+def discard(path: str) -> Status:
+    remove(path)
     return {}
 
 

@@ -53,7 +53,7 @@ class Store:
 
 async def perform(*calls: Call, fds: Sequence[int] = ()) -> list[Obj]:
     """Make the calls in one child process. The result of one that failed has the key `error`. Raises OSError."""
-    request = json.dumps({'ids': userns.available() or userns.Ids.ROOT, 'calls': calls}).encode()
+    request = json.dumps({'ids': userns.in_use() or userns.Ids.ROOT, 'calls': calls}).encode()
     child = await asyncio.create_subprocess_exec(
         sys.executable, '-I', '-S', PROGRAM, stdin=PIPE, stdout=PIPE, stderr=PIPE, pass_fds=fds
     )

@@ -52,6 +52,9 @@ class NodeConfig(Config):
     volume_dir: Path | None = Field(
         None, description='Directory for the data of claims; default: in --data-dir. Local nodes can share it.'
     )
+    user_ids: Literal['keep', 'single', 'range'] = Field(
+        'keep', description="Without root: convert the data for one user id or for a range; keep: the data's own kind."
+    )
     volume_capacity: str = Field(
         '', description='Maximum total size of claims in --volume-dir; default: its disk size.'
     )
@@ -230,6 +233,14 @@ class NodeConfig(Config):
         if [nodemounts.parse(text) for text in self.node_mounts] and self.pod_network != 'private':
             raise ValueError('node_mounts needs pod_network private; otherwise a hostPath is a path of the machine')
         return self
+
+    @property
+    def volume_store(self) -> Path:
+        return (self.volume_dir or self.data_dir / 'persistent-volumes').absolute()
+
+    @property
+    def layer_store(self) -> Path:
+        return (self.image_dir or self.data_dir / 'layers').absolute()
 
     @model_validator(mode='after')
     def _relations(self) -> Self:

@@ -113,7 +113,8 @@ class Confinement:
     def image(self, image: Image) -> Image:
         """The image as this pod may use it: a stand-in may lose access to the machine's files. Raises NodeError."""
         state, can = self._state, self._state.driver.capabilities
-        if image.layers or can.simulated or not (state.confined or self._programs_refused):
+        own_users = state.pod['spec'].get('hostUsers') is False and not is_machine_program(image.reference)
+        if image.layers or can.simulated or not (state.confined or self._programs_refused or own_users):
             return image
         problem = f'the stand-in for image "{image.reference}" would see the machine\'s files'
         if not state.checkpoint.level and not self._programs_refused:

@@ -113,9 +113,13 @@ class Host:
 
         Raises ShimError, worded as by other runtimes.
         """
-        name = pod['spec'].get('runtimeClassName')
-        if pod['spec'].get('hostUsers') is False:
-            raise ShimError('user namespaces are not supported by this node: hostUsers must not be false')
+        driver = await self._handler(pod['spec'].get('runtimeClassName'))
+        can = driver.capabilities
+        if pod['spec'].get('hostUsers') is False and not can.isolates_users:
+            raise ShimError(f'this node cannot give a pod hostUsers false: {can.refusals.get("users")}')
+        return driver
+
+    async def _handler(self, name: str | None) -> RuntimeDriver:
         if not name:
             return self.default_driver
         found = await self.objects.read(RUNTIMECLASSES, name, '')

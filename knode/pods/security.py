@@ -125,10 +125,20 @@ def check(security: Obj, can: Capabilities) -> None:
         raise RunError('seccompProfile Localhost: this node applies no seccomp profiles')
     if (security.get('appArmorProfile') or {}).get('type') == 'Localhost':
         raise RunError('appArmorProfile Localhost: this node applies no AppArmor profiles')
-    if security.get('procMount') == 'Unmasked':
+    if security.get('procMount') == 'Unmasked' and not can.isolates_users:
         raise RunError('procMount Unmasked: it needs hostUsers false, which this node does not support')
     if security.get('readOnlyRootFilesystem') and not can.isolates_fs:
         raise RunError('readOnlyRootFilesystem: this node cannot give containers a mount namespace')
+
+
+def without_relaxations(security: Obj, level: str) -> Obj:
+    """The securityContext of a pod with `hostUsers: false` whose ids are the node's all the same. Raises RunError.
+
+    From 1.35 on, the Pod Security levels allow such a pod more, because they take its root for a stranger to the node.
+    """
+    if security.get('procMount') == 'Unmasked':
+        raise RunError("procMount Unmasked: the namespace's Pod Security level allows it only on a node that is root")
+    return security if level == 'baseline' else {**security, 'runAsNonRoot': True}
 
 
 def announcements(security: Obj, can: Capabilities) -> list[str]:

@@ -15,7 +15,7 @@ import orjson
 
 from kcore.contracts.capabilities import NO_IMAGES
 from kcore.env import Disk
-from knode.node.linux.userns import Ids, subordinate
+from knode.node.linux.userns import Ids, available, subordinate
 from knode.runtime import delegation, remedies
 from knode.runtime.driver import Capabilities
 
@@ -23,6 +23,7 @@ FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
 NO_NAMESPACE, NO_OVERLAY = 'no user namespace', 'overlayfs does not work'
 """The end of one reason why a node runs no images, and the beginning of another."""
 OTHER_DISK = '(as yourself) choose a --data-dir, or a TMPDIR for `kctl cluster run`, on ext4, XFS or Btrfs'
+TO_RANGE = '(as yourself) kctl cluster restart --user-ids range'
 SUBORDINATE = '100000-165535'
 
 
@@ -55,7 +56,7 @@ def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
 
     for_images = OTHER_DISK if images.startswith(NO_OVERLAY) else unlock if images.endswith(NO_NAMESPACE) else ''
     yield own('images', 'of registries, each container with its own files', NO_IMAGES, images, for_images)
-    yield _users(can.ids) if can.ids is not None else Row('users', "only the agent's", unlock)
+    yield _users(can.ids, can.kept_ids) if can.ids is not None else Row('users', "only the agent's", unlock)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
     yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''), unlock or unmask)
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
@@ -75,11 +76,13 @@ def limits(controllers: Collection[str]) -> str:
     return '; '.join(f'{", ".join(names)}: {fate}' for fate, names in fates.items())
 
 
-def _users(ids: Ids) -> Row:
+def _users(ids: Ids, kept: Ids | None) -> Row:
     if ids is Ids.ROOT:
         return Row('users', "the machine's")
     if ids is Ids.RANGE:
         return Row('users', '65536 for each container')
+    if kept is Ids.SINGLE and available() is Ids.RANGE:
+        return Row('users', 'one for each container, as when the data were written', TO_RANGE)
     missing = [kind for kind in ('uid', 'gid') if not subordinate(f'/etc/sub{kind}')]
     if shutil.which('newuidmap') is None:
         remedy = 'apt install uidmap'
@@ -88,7 +91,8 @@ def _users(ids: Ids) -> Row:
         remedy = f'usermod --add-subuids {SUBORDINATE} --add-subgids {SUBORDINATE} {user}' if user else ''
     else:
         remedy = ''
-    return Row('users', 'one for each container', remedy)
+    lost = ', but the volumes need a range' if kept is Ids.RANGE else ''
+    return Row('users', f'one for each container{lost}', remedy)
 
 
 def _name_of_user() -> str:

@@ -36,6 +36,10 @@ class Capabilities:
     """The controllers that limit containers with `Facts.cgroups`. Without `memory`, a watchdog does that."""
     ids: Ids | None = None
     """The user ids of containers; None if there is neither a user namespace nor the privilege to do without."""
+    kept_ids: Ids | None = None
+    """The user ids that an ordinary user's volumes were written with."""
+    isolates_users: bool = False
+    """Pods can have `hostUsers: false`."""
     refusals: Mapping[str, str] = field(default_factory=dict)
     """`mounts`, `pids`, `images` or `network` → why the kernel does not isolate it."""
     simulated: bool = False
@@ -183,6 +187,10 @@ class ContainerSpec:
     """The capabilities in the container's bounding set; None keeps all."""
     privileged: bool = False
     """Whether a container with a `root` gets the machine's devices, with nothing of /proc and /sys masked."""
+    own_users: bool = False
+    """Whether a container with a `root` runs in its pod's own user namespace."""
+    unmasked: bool = False
+    """Whether nothing of /proc and /sys is masked."""
     seccomp: bool = False
     """The default profile applies."""
     read_only_root: bool = False

@@ -104,12 +104,13 @@ class ProcessDriver:
 
     async def prepare(self) -> None:
         self._cgroups.sweep()
-        self._zygote.ids = await self._env.disk.offload(userns.available)
+        self._zygote.ids = await self._env.disk.offload(userns.in_use)
         # One after the other: preparing the network ends the zygote.
         failures = await self._zygote.probe() | {'network': await self._networked.refusal()}
         self.capabilities = replace(
             self.capabilities, isolates_fs=not failures['mounts'], isolates_pids=not failures['pids'],
             isolates_network=not failures['network'], ids=self._zygote.ids,
+            kept_ids=userns.kept(), isolates_users=not failures['users'],
             refusals={part: why for part, why in failures.items() if why},
         )  # fmt: skip
         log.info('process driver ready', **asdict(self.capabilities))
@@ -224,7 +225,7 @@ class ProcessDriver:
         if self._zygote.ids in {None, Ids.ROOT}:
             return {}
         if spec.root:
-            return {'one_id': self._zygote.ids is Ids.SINGLE}
+            return {'one_id': self._zygote.ids is Ids.SINGLE, 'adopts': self._zygote.ids is Ids.RANGE}
         uid, gid = os.geteuid() if spec.uid is None else spec.uid, os.getegid() if spec.gid is None else spec.gid
         return {'one_id': True, 'uid': uid, 'gid': gid}
 

@@ -25,11 +25,11 @@ def make_drivers(
 
 def features(drivers: Mapping[str, RuntimeDriver]) -> dict[str, Any]:
     """The runtime handlers (the nameless one first) and the features that the node's status lists."""
-    handlers = {'': drivers[DEFAULT], **drivers}
+    handlers = {name: d.capabilities for name, d in {'': drivers[DEFAULT], **drivers}.items()}
     return {
         'runtimeHandlers': [
-            {'name': n, 'features': {'recursiveReadOnlyMounts': d.capabilities.isolates_fs, 'userNamespaces': False}}
-            for n, d in handlers.items()
+            {'name': n, 'features': {'recursiveReadOnlyMounts': can.isolates_fs, 'userNamespaces': can.isolates_users}}
+            for n, can in handlers.items()
         ],
         # An agent that cannot change groups cannot shed its own either.
         'features': {'supplementalGroupsPolicy': drivers[DEFAULT].capabilities.change_user},

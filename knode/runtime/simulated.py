@@ -61,7 +61,7 @@ class _Pod:
 
 class SimulatedDriver:
     name: str = 'simulated'
-    capabilities = Capabilities(exec=False, attach=False, change_user=True, simulated=True)
+    capabilities = Capabilities(exec=False, attach=False, change_user=True, simulated=True, isolates_users=True)
 
     def __init__(self, env: Env, programs: Mapping[str, scripts.Program] | None = None) -> None:
         """programs: the behaviour of containers, by image."""

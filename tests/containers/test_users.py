@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import struct
+import subprocess
+import sys
 
 import pytest
 
@@ -14,6 +16,7 @@ from tests.containers.test_isolation import built, secured
 from tests.containers.test_servers import patiently, probed
 from tests.registry.content import Entry
 from tests.registry.packages import files
+from tests.registry.recipes import ROOT
 from tests.support.needs import which
 
 pytestmark = pytest.mark.e2e
@@ -165,3 +168,26 @@ async def test_mariadb_knows_root_by_its_socket_after_gosu(pods):
         'root@localhost',
         'refused',
     ]
+
+
+@pytest.mark.needs('util-linux')
+async def test_the_default_seccomp_profile_keeps_root_out_of_the_namespace_of_another_user(pods):
+    script = """mkfifo -m 666 /tmp/f; setpriv --reuid 999 sh -c 'echo > /tmp/f; exec sleep 600' & cat /tmp/f
+        nsenter --preserve-credentials --user --target $! true 2>&- && echo entered || echo refused"""
+    image = with_programs(pods, 'setpriv', 'nsenter')
+    assert await pods.script(script, image=image, **secured(**HARDENED)) == ['', 'refused']
+
+
+TAKEN = """
+import os
+from knode.node.linux import host
+from knode.runtime.shim import kernel, seccomp, single_user
+host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
+kernel.filter_calls(seccomp.program(foreign=seccomp.ALLOW), listen=True)
+own = os.getuid()
+print(single_user.emulate(deny_setns=True), os.setuid(own + 1), os.getuid() == own)
+"""
+
+
+def test_a_switch_reports_success_where_the_agents_sandbox_has_taken_the_notifications():
+    assert subprocess.check_output([sys.executable, '-c', TAKEN], cwd=ROOT, text=True) == '-1 None True\n'

@@ -141,7 +141,7 @@ NEEDS: dict[str, Need] = {
     'skopeo': debian('skopeo', 'skopeo'),
     'systemd': debian('systemd', 'systemd-analyze'),
     'uml': debian('user-mode-linux xfsprogs e2fsprogs', 'linux.uml', 'mkfs.xfs', 'mkfs.ext4'),
-    'util-linux': replace(debian('util-linux', 'setpriv', 'su', 'chroot'), full=False),
+    'util-linux': replace(debian('util-linux', 'setpriv', 'su', 'nsenter', 'chroot'), full=False),
     'wordpress': debian('wordpress', '/usr/share/wordpress'),
     'wrk': debian('wrk', 'wrk'),
     **{f'python{version}': python(version) for version in SUPPORTED_PYTHONS},

@@ -64,7 +64,7 @@ class RegistryImages:
         async with self._preparing:
             if self._prepared or self.refusal:
                 return
-            ids = await self._env.disk.offload(userns.available)
+            ids = await self._env.disk.offload(userns.in_use)
             if ids is None:
                 self.refusal = f'the kernel gives user {os.geteuid()} {NO_NAMESPACE}'
                 return

@@ -33,6 +33,9 @@ class Ids(StrEnum):
     """The user namespace has one id: 0, which maps to the user."""
 
 
+_kept: list[Ids] = []
+
+
 @functools.cache
 def available() -> Ids | None:
     """The best `Ids` that works, tested by a mount in a child process (20 ms); None if no user namespace is allowed.
@@ -45,6 +48,26 @@ def available() -> Ids | None:
     os.close(theirs)
     text = _finish(pid, answer).decode()
     return None if text == _NOTHING else Ids(text)
+
+
+def keep(ids: Ids) -> None:
+    """Tell this process with which kind of ids the node's data were written."""
+    _kept[:] = [ids]
+
+
+def kept() -> Ids | None:
+    return _kept[0] if _kept else None
+
+
+def in_use() -> Ids | None:
+    """The ids that containers get: those `available`, but no range for data that were written with one id."""
+    return Ids.SINGLE if kept() is Ids.SINGLE else available()
+
+
+def has_all_ids() -> bool:
+    """Whether this process is root of the machine, and not only of a user namespace."""
+    whole = _read(os.open('/proc/self/uid_map', os.O_RDONLY | os.O_CLOEXEC)).split() == [b'0', b'0', b'4294967295']
+    return whole and os.geteuid() == 0
 
 
 def enter(ids: Ids) -> None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kcore.meta.objects import Obj
-from knode.node.linux.userns import Ids
+from knode.node.errors import RunError
+from knode.node.linux.userns import Ids, has_all_ids
 from knode.pods import security
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
-from knode.runtime.driver import ContainerSpec, Root
+from knode.runtime.driver import Capabilities, ContainerSpec, Root
 
 SINGLE_USER = Note(
     'SingleUser',
@@ -18,6 +19,7 @@ SINGLE_USER = Note(
     'Normal',
 )
 ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no rights on the machine: this node agent is not root')
+LASTING_VOLUMES = frozenset(('persistentVolumeClaim', 'ephemeral', 'hostPath'))
 
 
 async def privileges(state: PodState, container: Container, spec: ContainerSpec) -> Described:
@@ -36,6 +38,8 @@ async def privileges(state: PodState, container: Container, spec: ContainerSpec)
 
 
 def _of_program(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec) -> Described:
+    if state.pod['spec'].get('hostUsers') is False:
+        raise RunError('hostUsers false: a program of the machine has no user namespace; use a container image')
     can = state.driver.capabilities
     uid, gid, groups = security.user(state.pod, c, wishes, can)
     spec = replace(
@@ -51,6 +55,10 @@ def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: R
     The shim is root in the node's user namespace, even under an ordinary user.
     """
     can = replace(state.driver.capabilities, change_user=True)
+    _check_owners(state.pod, can)
+    own_users = state.pod['spec'].get('hostUsers') is False
+    if own_users and state.confined and not has_all_ids():
+        wishes = security.without_relaxations(wishes, state.checkpoint.level)
     privileged, groups = bool(wishes.get('privileged')), security.groups(wishes)
     if can.ids is Ids.RANGE and 'fsGroup' in wishes:
         groups.append(0)  # the agent cannot give volumes another group than its own
@@ -61,6 +69,7 @@ def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: R
     spec = replace(
         spec, root=root, groups=groups, capabilities=security.bounding(wishes, can), privileged=privileged,
         seccomp=not privileged and (wishes.get('seccompProfile') or {}).get('type') == 'RuntimeDefault',
+        own_users=own_users, unmasked=own_users and wishes.get('procMount') == 'Unmasked',
     )  # fmt: skip
     notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**wishes, 'seccompProfile': None}, can)]
     if privileged and can.ids in {Ids.SINGLE, Ids.RANGE}:
@@ -68,3 +77,13 @@ def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: R
     if can.ids is Ids.SINGLE:
         notes.append(SINGLE_USER)
     return spec, notes
+
+
+def _check_owners(pod: Obj, can: Capabilities) -> None:
+    """Keep a container with one id away from data that were written with a range. Raises RunError."""
+    lasting = any(LASTING_VOLUMES & volume.keys() for volume in pod['spec'].get('volumes') or ())
+    if lasting and can.ids is Ids.SINGLE and can.kept_ids is Ids.RANGE:
+        raise RunError(
+            'the volumes of this node were written with a range of user ids, which it has lost: install uidmap again, '
+            'or give up the files of other users than root with `kctl cluster restart --user-ids single`'
+        )

@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
-from knode.runtime.shim import identity, kernel, mounts, rootfs
+from knode.runtime.shim import adoption, identity, kernel, mounts, own_ids, rootfs
 from knode.runtime.shim.client import RECEIVE_BYTES, receive, send
 from knode.runtime.shim.users import Users
 
@@ -97,7 +97,7 @@ def _become(
         _limit(spec)
         _arrange_mounts(spec, beside, tty=tty)
         if spec.get('root'):  # /proc/self/fd must not lead out of the container
-            kernel.close_descriptors(but=(report.fileno(), *users.namespaces.values()))
+            kernel.close_descriptors(but=(report.fileno(), *users.namespaces.values(), *spec.get('own_ids', ())[:1]))
         _change_directory(str(spec['cwd']))  # as the agent's user: the pod's directory is closed to others
         resolved, descriptors = _take_identity(spec, users, first=beside < 0)
         if parent != 1:
@@ -186,6 +186,10 @@ def _take_identity(spec: Mapping[str, Any], users: Users, *, first: bool) -> tup
     """Switch to the container's user, and return the results of `identity.of_image` and `identity.take`."""
     try:
         resolved = identity.of_image(spec) if spec.get('root') and first else {}
+        if spec.get('adopts') and resolved.get('uid'):
+            adoption.adopt(spec['mounts'], resolved['uid'])
+        if spec.get('own_ids'):
+            own_ids.enter(spec['own_ids'], first=first)
         return resolved, identity.take({**spec, **resolved}, users)
     except LookupError as e:
         raise StartError(str(e)) from e

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
+from knode.runtime.shim import own_ids
 from knode.runtime.shim.child import Started, StartError, spawn
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container
@@ -36,6 +37,7 @@ class Children:
         """The running exec sessions, by pid."""
         self._containers, self._changed = containers, changed
         self._users = Users()
+        self._own_ids: own_ids.OwnIds | None = None
         self._switches = Switches(loop, self._users)
 
     def start(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> None:
@@ -43,6 +45,11 @@ class Children:
         spec['own_proc'] = self.pids.own
         spec['own_mounts'] = bool(self.pids.own or spec['root'] or spec['mounts'] or spec['read_only_root'])
         spec['own_mounts'] |= bool(spec.get('cgroup_view'))
+        if spec.get('own_users'):
+            try:
+                spec['own_ids'] = self._own_ids = self._own_ids or own_ids.make(self._users)
+            except OSError as e:
+                raise StartError(f'unable to start container process: user namespace: {e.strerror}') from e
         try:
             started = self._spawn(c, spec, stdio, tty=tty)
         except OSError as e:

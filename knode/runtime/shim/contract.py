@@ -9,3 +9,5 @@ TERM_GRACE_S = 5.0
 """The containers' grace period when the shim itself gets SIGTERM."""
 NODE_ROOT_FD = 200
 """The descriptor under which a shim keeps the mount namespace of its node's root directory."""
+UNOWNED = 'user.kubeling.unowned'
+"""The extended attribute of a directory whose files were written with one user id."""

@@ -81,6 +81,6 @@ def _check_range(what: str, kind: str, wanted: list[int]) -> None:
     count = sum(map(int, host.read_file(f'/proc/self/{kind}_map').split()[2::3]))
     if beyond := [number for number in wanted if number >= count]:
         raise LookupError(
-            f'{what} {beyond[0]} is outside the range of ids that this node has, 0 to {count - 1}; '
-            f"use a lower id, or have the range of the agent's user in /etc/sub{kind} widened"
+            f'{what} {beyond[0]} is outside the range of ids that the container has, 0 to {count - 1}. '
+            f"Without root, the range is that of the agent's user in /etc/sub{kind}"
         )

@@ -24,7 +24,7 @@ MS_BIND, MS_REC, MS_PRIVATE, MS_SLAVE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 19
 RESOLVE_BENEATH, RESOLVE_IN_ROOT = 8, 16
 AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
-_MNT_DETACH = 2
+_MNT_DETACH, _MOUNT_ATTR_IDMAP = 2, 0x100000
 _SOL_SOCKET = 1
 _FS_CLOEXEC, _FSCONFIG_SET_FLAG, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 0, 1, 6
 _SECCOMP_SET_MODE_FILTER, _SECCOMP_SPEC_ALLOW, _SECCOMP_NEW_LISTENER = 1, 4, 8
@@ -147,6 +147,18 @@ def restrict(tree: int, flags: int, *, recursive: bool) -> int:
 def set_propagation(tree: int, kind: int) -> None:
     """Make all mounts of a tree MS_PRIVATE, MS_SLAVE or MS_SHARED. Raises OSError."""
     _set_attributes(tree, '', _MountAttr(propagation=kind), recursive=True)
+
+
+def shift_ids(tree: int, namespace: int) -> int:
+    """Make a detached mount show its files' owners as the ids of a user namespace, and return it. Raises OSError."""
+    _set_attributes(tree, '', _MountAttr(attr_set=_MOUNT_ATTR_IDMAP, userns_fd=namespace), recursive=True)
+    return tree
+
+
+def create_files_as(number: int) -> None:
+    """Set the user and the group that own the caller's new files."""
+    for call in ('setfsgid', 'setfsuid'):
+        _syscall(NUMBERS[call], number)
 
 
 def attach_tree(tree: int, target: str) -> None:

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import errno
 import os
+import signal
 from collections.abc import Callable
 
-from knode.runtime.shim import kernel
+from knode.runtime.shim import kernel, own_ids
+from knode.runtime.shim.users import Users
 
 
 def look() -> dict[str, str]:
     """Try each feature, and return why it failed or an empty string. The others depend on `mounts`."""
     mounts = _failure(_mounts)
-    return {'mounts': mounts, 'pids': mounts or _failure(_own_proc), 'images': mounts or _failure(_own_root)}
+    attempts = {'users': _own_users, 'pids': _own_proc, 'images': _own_root}
+    return {'mounts': mounts} | {name: mounts or _failure(attempt) for name, attempt in attempts.items()}
 
 
 def _failure(attempt: Callable[[], None]) -> str:
@@ -29,6 +32,17 @@ def _mounts() -> None:
     kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
     tree = kernel.restrict(kernel.copy_tree('/dev'), kernel.MS_RDONLY, recursive=True)
     kernel.open_path(tree, 'null', 0)
+
+
+def _own_users() -> None:
+    """Try a pod's user namespace, and under root a volume in memory with shifted ids."""
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # the zygote ignores it, and could then wait for no child
+    ids = own_ids.make(Users(), reserve=False)
+    if ids.first:
+        try:
+            kernel.shift_ids(kernel.new_tree('tmpfs', 0), ids.namespace)
+        except OSError as e:
+            raise OSError(0, f'idmapped mounts of tmpfs, which need Linux 6.3: {e.strerror}') from e
 
 
 def _own_proc() -> None:

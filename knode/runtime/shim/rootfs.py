@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from knode.runtime.shim import cgroup_view, kernel, mounts
+from knode.runtime.shim import cgroup_view, kernel, mounts, own_ids
 from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY, MS_REC
 from knode.runtime.shim.mounts import DEVICES, MountError
 
@@ -46,7 +46,8 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     """Make the image the caller's root, in a new mount namespace. Raises OSError, MountError."""
     root, privileged = spec['root'], bool(spec['privileged'])
     sources = list(zip(spec['mounts'], mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP), strict=True))
-    _mount_overlay(root, 0 if privileged else MS_NODEV)
+    shifted = spec['own_ids'] if spec.get('own_ids') and spec['own_ids'].first else None
+    _mount_overlay(root, 0 if privileged else MS_NODEV, shifted)
     proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
     view = spec.get('cgroup_view')
     system = [*_sysfs(writable=privileged, own_groups=bool(view)), *cgroup_view.trees(view, spec['env'])]
@@ -55,6 +56,8 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     sysctls = [Tree(kernel.copy_tree(file), path) for path, file in root.get('sysctls', {}).items()]
     in_proc = [*filter(_may_cover_proc, volumes), *cgroup_view.controller_list(view), *sysctls]
     volumes = [tree for tree in volumes if tree not in in_proc]
+    if shifted:
+        own_ids.shift_volumes(shifted, sources)
 
     sys.meta_path.clear()  # from here on an import would run the image's code with the shim's rights
     _pivot(root['upper'])
@@ -75,7 +78,7 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     for fd, target in in_proc:
         if os.access(target, os.F_OK):
             kernel.attach_tree(fd, target)
-    if not privileged:
+    if not (privileged or spec.get('unmasked')):
         _mask()
     if spec['read_only_root']:
         kernel.set_read_only('/', value=True, recursive=False)
@@ -121,7 +124,7 @@ def _may_cover_proc(tree: Tree) -> bool:
     return tree.target in PROC_FILES
 
 
-def _mount_overlay(root: Mapping[str, Any], flags: int) -> None:
+def _mount_overlay(root: Mapping[str, Any], flags: int, shifted: own_ids.OwnIds | None) -> None:
     """Mount the overlay on its own upper directory.
 
     Mount options take one page and no comma, so layers are named relative to their store and the rest by descriptor.
@@ -130,7 +133,7 @@ def _mount_overlay(root: Mapping[str, Any], flags: int) -> None:
     upper, work = (_open_directory(root[name]) for name in ('upper', 'work'))
     store = os.path.commonpath([os.path.dirname(layer) for layer in root['layers']])
     lower = ':'.join(layer[len(store) + 1 :] for layer in root['layers'])
-    os.chdir(store)
+    os.chdir(own_ids.shift_layers(shifted, store, root['upper']) if shifted else store)
     directories = f'lowerdir={lower},upperdir=/proc/self/fd/{upper},workdir=/proc/self/fd/{work}'
     kernel.mount('overlay', root['upper'], 'overlay', flags, f'userxattr,volatile,index=off,{directories}')
     # The kernel's marker would refuse the next attempt's mount, and its mode the removal by the agent.

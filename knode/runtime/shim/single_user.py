@@ -70,4 +70,5 @@ class Notification:
 
     def give(self, fd: int) -> int:
         """Give the caller a copy of a descriptor, and return its number there."""
-        return fcntl.ioctl(self._listener, _ADD_DESCRIPTOR, bytearray(_DESCRIPTOR.pack(self._id, fd, os.O_CLOEXEC)))
+        request = bytearray(_DESCRIPTOR.pack(self._id, fd, os.O_CLOEXEC))
+        return int(fcntl.ioctl(self._listener, _ADD_DESCRIPTOR, request))

@@ -157,7 +157,7 @@ def test_a_runtime_class_names_the_driver_by_its_handler(node):
         node.create('plain')
         await asyncio.sleep(5)
         assert {s.key: s.driver.name for s in node.workers.states() if s.sandbox} == {
-            'default/fast': 'other', 'default/plain': 'simulated',
+            'default/fast': 'other', 'default/plain': 'simulated', 'default/private': 'simulated',
         }  # fmt: skip
         node.objects['runtimeclasses//absent'] = {'handler': 'process'}
         await asyncio.sleep(20)
@@ -165,12 +165,10 @@ def test_a_runtime_class_names_the_driver_by_its_handler(node):
     node.run(script)
     phases = {n: node.status(n)['phase'] for n in ('fast', 'strange', 'absent', 'plain')}
     assert phases == {'fast': 'Running', 'strange': 'Pending', 'absent': 'Running', 'plain': 'Running'}
-    said = {n: node.heard(n, 'FailedCreatePodSandBox')[0][2] for n in ('strange', 'absent', 'private')}
+    said = {n: node.heard(n, 'FailedCreatePodSandBox')[0][2] for n in ('strange', 'absent')}
     assert said == {
         'strange': 'Failed to create pod sandbox: failed to get sandbox runtime: no runtime for "gvisor" is configured',
         'absent': 'Failed to create pod sandbox: runtimeclass.node.k8s.io "absent" not found',
-        'private': 'Failed to create pod sandbox: user namespaces are not supported by this node: '
-        'hostUsers must not be false',
     }
 
 

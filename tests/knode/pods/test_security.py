@@ -99,6 +99,13 @@ def test_security_settings_that_cannot_be_enforced_are_refused(wishes, words):
         security.check(wishes, USER)
 
 
+def test_a_tenant_gains_nothing_by_a_user_namespace_that_has_the_ids_of_the_node():
+    assert security.without_relaxations({'runAsUser': 0}, 'baseline') == {'runAsUser': 0}
+    assert security.without_relaxations({'runAsNonRoot': False}, 'restricted') == {'runAsNonRoot': True}
+    with pytest.raises(RunError, match='only on a node that is root'):
+        security.without_relaxations({'procMount': 'Unmasked'}, 'baseline')
+
+
 def test_a_default_profile_is_announced_as_not_enforced():
     wishes = {'seccompProfile': {'type': 'RuntimeDefault'}, 'appArmorProfile': {'type': 'Unconfined'}}
     security.check(wishes, USER)

@@ -106,7 +106,9 @@ def test_a_long_remedy_is_printed_once_below_the_table():
 def test_a_kernel_without_the_newer_mount_calls_isolates_nothing(monkeypatch):
     lacking = Mock(side_effect=OSError(errno.ENOSYS, 'Function not implemented'))
     monkeypatch.setattr(probe, 'kernel', Mock(restrict=lacking, MS_REC=0, MS_PRIVATE=0))
-    assert probe.look() == dict.fromkeys(('mounts', 'pids', 'images'), 'the kernel lacks system calls of Linux 5.12')
+    assert probe.look() == dict.fromkeys(
+        ('mounts', 'users', 'pids', 'images'), 'the kernel lacks system calls of Linux 5.12'
+    )
 
 
 @pytest.mark.parametrize(
