@@ -28,6 +28,7 @@ from kapi.server.helm import HelmClients
 from kapi.server.kubelet import Kubelets
 from kapi.server.metrics import Metrics
 from kapi.server.openapi import OpenApi
+from kapi.server.podnetwork import NamedPods
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
@@ -79,6 +80,7 @@ class Services:
 
     # other servers
     kubelets: Kubelets
+    pods: NamedPods
     figures: Figures
     trends: Trends
     aggregator: Aggregator

@@ -119,6 +119,7 @@ def shape(
         nodes = base.nodes if nodes is None else nodes
         wanted = replace(wanted, nodes=nodes, apis=apis, shared_api_port=apis > 1, managers=2)
     network.check(wanted)
+    network.require_published_ports(wanted, holder_of, but=base.published)  # before `restart` stops anything
     return wanted
 
 

@@ -175,20 +175,23 @@ def require_namespaces(layout: Layout) -> None:
         )
 
 
-def require_published_ports(layout: Layout, holder_of: Callable[[int], str]) -> None:
-    """Raise ClusterError if the agents could not listen at a published port."""
+def require_published_ports(layout: Layout, holder_of: Callable[[int], str], but: Iterable[str] = ()) -> None:
+    """Raise ClusterError if the agents could not listen at a published port. but: those that they may have now."""
+    held = {(one.port, one.protocol) for one in map(Published.parse, but)}
     for ip, port, _, protocol in map(Published.parse, layout.published):
+        if (port, protocol) in held:
+            continue
         with socket.socket(type=socket.SOCK_DGRAM if protocol == 'UDP' else socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, protocol == 'TCP')
             try:
                 probe.bind((ip, port))
             except OSError as e:
                 why = {
-                    errno.EADDRINUSE: f'is taken{holder_of(port)}',
+                    errno.EADDRINUSE: f"is taken{holder_of(port)}; name another port, or none with --publish ''",
                     errno.EACCES: 'needs root; choose a port from 1024 on',
                     errno.EADDRNOTAVAIL: 'is no address of this machine',
                 }.get(e.errno or 0, f'cannot be used ({e.strerror})')
-                raise ClusterError(f"--publish: {ip}:{port} {why}. --publish '' drops the saved ports.") from e
+                raise ClusterError(f'--publish: {ip}:{port} {why}.') from e
         if layout.owner(ip, port) or layout.owner('127.0.0.1', port):
             raise ClusterError(f'--publish: {ip}:{port} is reserved for the components of this cluster.')
 

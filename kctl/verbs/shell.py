@@ -12,7 +12,7 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.verbs.cluster_run import NOT_EXECUTABLE, NOT_FOUND, fail
-from kctl.verbs.lib.clusters import SHOWN_DATA_DIR, loaded, one_line_errors, require_outside
+from kctl.verbs.lib.clusters import SHOWN_DATA_DIR, loaded, one_line_errors
 
 
 @click.command('shell', context_settings={'allow_interspersed_args': False})
@@ -29,7 +29,6 @@ def command(data_dir: Path, node: str | None, program: tuple[str, ...]) -> None:
     with imports.quickly():
         from kctl.local import shell  # noqa: PLC0415
 
-    require_outside()
     layout = loaded(data_dir, env := Env.real())
     shell.enter(layout, node, env)
     variables = shell.environment(layout, os.environ, env)

@@ -244,7 +244,8 @@ class Agent:
             if config.pod_network == 'private' and (why := self._drivers[DEFAULT].capabilities.refusals.get('network')):
                 raise BadSetting(f'--pod-network private needs network namespaces and packet rules, but {why}')
             await self._images.prepare(self._drivers[DEFAULT].capabilities.refusals.get('images', ''))
-            rows = table(self._drivers[DEFAULT].capabilities, self._images.refusal, self._env.disk)
+            can, private = self._drivers[DEFAULT].capabilities, config.pod_network == 'private'
+            rows = table(can, self._images.refusal, self._env.disk, private=private)
             keeper.annotations[CAPABILITIES] = encoded(rows)
             images = ImageHandlers(self._images, self._images_in_use).routes() if self._images.registry else ()
             await server.start(*images, *self._logs.routes, *self._volumes.routes)

@@ -35,18 +35,18 @@ class Row:
     """A command with which the administrator can give containers more features."""
 
 
-def table(can: Capabilities, images: str, disk: Disk) -> tuple[Row, ...]:
+def table(can: Capabilities, images: str, disk: Disk, *, private: bool = False) -> tuple[Row, ...]:
     """The rows that describe this machine. images: why the node runs no registry images; empty if it does."""
     if can.simulated:
         return (Row('pods', 'simulated'),)
-    return tuple(_rows(can, images, disk))
+    return tuple(_rows(can, images, disk, private=private))
 
 
 def encoded(rows: tuple[Row, ...]) -> str:
     return orjson.dumps([astuple(row) for row in rows]).decode()
 
 
-def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
+def _rows(can: Capabilities, images: str, disk: Disk, *, private: bool) -> Iterator[Row]:
     unlock = remedies.namespaces(disk) if can.ids is None else ''
     masked = 'pids' in can.refusals and remedies.in_docker(disk)  # /proc/sys is then read-only, too
     unmask = f'(on the host) {remedies.DOCKER_RUN} …' if masked else ''
@@ -58,10 +58,11 @@ def _rows(can: Capabilities, images: str, disk: Disk) -> Iterator[Row]:
     yield own('images', 'of registries, each container with its own files', NO_IMAGES, images, for_images)
     yield _users(can.ids, can.kept_ids) if can.ids is not None else Row('users', "only the agent's", unlock)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
-    yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''), unlock or unmask)
+    network = 'each pod and each node has its own, with a private address' if private else 'each pod has its own'
+    yield own('network', network, "the machine's", can.refusals.get('network', ''), unlock or unmask)
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
     first = int(remedies.setting(disk, FIRST_PORT) or 0)
-    if os.geteuid() != 0 and first > 0:
+    if os.geteuid() != 0 and first > 0 and not private:
         have = f"pods' ports below {first} are reached by pods, not by this machine"
         option = f'(on the host) docker run --sysctl {FIRST_PORT}=0 …'
         remedy = option if remedies.in_docker(disk) else remedies.sysctl({FIRST_PORT: '0'})

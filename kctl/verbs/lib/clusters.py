@@ -180,6 +180,7 @@ def require_outside() -> None:
 
 def loaded(data_dir: Path, env: Env) -> Layout:
     """The cluster of a directory, whether it runs or not. Raises ClusterError that names those that run elsewhere."""
+    require_outside()
     layout = Layout.load(data_dir.resolve(), env)
     if layout is None:
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')

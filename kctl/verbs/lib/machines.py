@@ -16,7 +16,7 @@ from kcore.env import Env
 from kcore.meta import names
 from kctl.errors import CliError
 from kctl.local.layout import ClusterError, Layout, MachineLayout
-from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors, require_outside
 
 if TYPE_CHECKING:
     from kctl.local.operations import Operations
@@ -61,6 +61,7 @@ def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayo
     with imports.quickly():
         from kctl.machines.plan import load_machine, require_server  # noqa: PLC0415
 
+    require_outside()
     layout = load_machine(data_dir.resolve(), env)
     require_usable(layout, env)
     if server:

@@ -421,3 +421,11 @@ def test_a_shell_says_why_it_cannot_enter(kctl, machine, start, line, said):
 def test_a_cluster_is_not_restarted_from_inside_its_network(kctl, monkeypatch):
     monkeypatch.setenv('KUBELING_SHELL', 'kubeling-shop')
     assert 'leave `kctl shell` first' in kctl('cluster restart').err
+
+
+def test_restart_with_a_published_port_that_is_taken_stops_nothing(kctl, monkeypatch):
+    stops = []
+    monkeypatch.setattr(down, 'down', lambda *_: stops.append(1))
+    assert kctl('cluster up --stores 1').flags
+    with socket.create_server(('127.0.0.1', 0)) as taken:
+        assert ('is taken' in kctl(f'cluster restart --publish {taken.getsockname()[1]}:80').err, stops) == (True, [])
