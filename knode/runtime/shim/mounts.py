@@ -14,7 +14,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from knode.runtime.shim import cgroup_view, kernel
@@ -30,16 +30,17 @@ class MountError(Exception):
     """A mount failed. The message is for the container's StartError."""
 
 
-def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0) -> list[int]:
+def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0) -> Iterator[int]:
     """Enter a private mount namespace and further `namespaces`, and return a detached copy of each mount's source.
 
     A copy of a shared mount is its peer. So the sources that propagate are copied before the namespace turns private.
+    The others are copied when the caller takes them: /proc/mounts lists mounts by age, and the root has to be first.
     Raises OSError, MountError.
     """
     kernel.unshare(kernel.CLONE_NEWNS | namespaces)
     trees = {n: _copy_source(m) for n, m in enumerate(mounts) if m.get('propagation')}
     kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
-    return [trees[n] if n in trees else _copy_source(m) for n, m in enumerate(mounts)]
+    return (trees[n] if n in trees else _copy_source(m) for n, m in enumerate(mounts))
 
 
 def _copy_source(mount: Mapping[str, Any]) -> int:
@@ -77,7 +78,7 @@ def mount_all(
     own_proc:  /proc shows the PID namespace of the caller, not the machine's.
     groups:    the view of control groups, for a container with limits.
     """
-    trees = separate(mounts, kernel.CLONE_NEWCGROUP if groups else 0)
+    trees = list(separate(mounts, kernel.CLONE_NEWCGROUP if groups else 0))
     cgroup_view.show(groups)
     if own_proc:
         kernel.mount('proc', '/proc', 'proc', MS_NOSUID | MS_NODEV | MS_NOEXEC)

@@ -45,9 +45,10 @@ class Tree(NamedTuple):
 def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     """Make the image the caller's root, in a new mount namespace. Raises OSError, MountError."""
     root, privileged = spec['root'], bool(spec['privileged'])
-    sources = list(zip(spec['mounts'], mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP), strict=True))
+    copies = mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP)
     shifted = spec['own_ids'] if spec.get('own_ids') and spec['own_ids'].first else None
     _mount_overlay(root, 0 if privileged else MS_NODEV, shifted)
+    sources = list(zip(spec['mounts'], copies, strict=True))
     proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
     view = spec.get('cgroup_view')
     system = [*_sysfs(writable=privileged, own_groups=bool(view)), *cgroup_view.trees(view, spec['env'])]
