@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 
 import pytest
 
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, SECRETS
+from tests.conformance.pods import ended, open_world
+from tests.containers import test_users
+from tests.containers.conftest import ORDINARY, Pods
 from tests.containers.test_isolation import secured
+from tests.e2e.conftest import new_cluster  # noqa: F401 — fixture
 from tests.hush import hushed
 from tests.registry.content import Entry
 from tests.registry.recipes import shell
+from tests.support import subordinate
 
 pytestmark = pytest.mark.e2e
 
@@ -74,3 +80,53 @@ async def test_a_pod_gets_ids_of_its_own_under_root_and_a_clear_refusal_with_one
     assert (int(first) > 0) == (int(extent.split()[1]) not in {0, int(first)}) == (os.geteuid() == 0)
     await pods.create('program', 'true', image='host:/bin/true', hostUsers=False)
     assert 'use a container image' in await pods.event('Failed')
+
+
+@pytest.mark.needs('root', 'userns', 'mount', 'minutes')
+async def test_a_cluster_keeps_its_kind_of_ids_until_asked_and_its_data_in_both_directions(
+    new_cluster, registry, tmp_path  # noqa: F811
+):  # fmt: skip
+    machine, with_range = new_cluster(), subordinate.prefix(tmp_path / 'tools')
+    claim = {'persistentVolumeClaim': {'claimName': 'data'}}
+    volume = mounted({'runAsUser': 999}, v=claim)
+
+    async def start(prefix, *flags):
+        machine.prefix = prefix
+        said = (
+            await asyncio.to_thread(machine.kctl, 'cluster', 'restart', '--data-dir', str(machine.data), *flags)
+        ).stderr
+        pods.single_user = 'one for each container' in said
+        return said
+
+    async def append(word):
+        """Add a line, as a database would that insists on owning its private directory."""
+        script = f'mkdir -pm 700 /v/db; test -O /v/db && echo {word} >> /v/db/rows; cat /v/db/rows'
+        return await pods.script(script, word, **volume)
+
+    machine.prefix, machine.settings['KUBELING_IMAGE_SOURCES'] = ORDINARY, 'registry'
+    machine.printed = machine.up('--stores', '1', '--nodes', '1').stderr
+    async with open_world(machine) as world:
+        pods = Pods(world, machine, registry)
+        await pods.make(PERSISTENTVOLUMECLAIMS, 'data', spec=CLAIM)
+        assert await append('a') == ['a']
+        for record in machine.data.glob('*/.user-ids'):  # as an earlier release leaves it
+            record.unlink()
+        assert '--user-ids range' in await start(with_range)
+        assert await append('b') == ['a', 'b']
+
+        assert '65536 for each container' in await start(with_range, '--user-ids', 'range')
+        assert await append('c') == ['a', 'b', 'c']
+        assert 'denied' in (await pods.script('cat /v/db/rows', 'other', **mounted({'runAsUser': 5}, v=claim)))[0]
+        await pods.create('large', 'true', **secured(runAsUser=100_000))
+        refusal = ended(await pods.phase('large', 'Failed'))['message']
+        assert 'user 100000 is outside the range of ids that the container has, 0 to 65536' in refusal
+        await test_users.test_a_file_gives_its_capabilities_without_privilege_escalation(pods)
+        await own_users_work(pods)
+        await pods.delete('own')
+
+        assert 'the volumes need a range' in await start(ORDINARY)
+        await pods.create('waits', 'true', **volume)
+        await pods.until('waits', lambda p: 'install uidmap again' in str(p['status']))
+        await start(with_range, '--user-ids', 'single')
+        assert await append('d') == ['a', 'b', 'c', 'd']
+        assert pods.single_user
