@@ -26,7 +26,7 @@ class AddressPool:
         self._reserved: dict[str, str] = {}
         """The addresses that the API records for pods that have none here yet, by uid."""
         self._next = 0
-        self._known = asyncio.Event()
+        self._changed = asyncio.Event()
 
     def __contains__(self, address: str) -> bool:
         return self.has(address)
@@ -55,11 +55,13 @@ class AddressPool:
         if network != self._network:
             self._network, self._next = network, 0
             self.node = str(network[1]) if self.private and network.subnet_of(self.private) else ''
-        self._known.set()
+            self._changed.set()
+            self._changed = asyncio.Event()
 
-    async def assigned(self) -> str:
-        """The podCIDR, once the node has one."""
-        await self._known.wait()
+    async def assigned(self, other_than: str = '') -> str:
+        """The podCIDR, once the node has one that is not `other_than`. A node that registers anew may get another."""
+        while self.cidr in {'', other_than}:
+            await self._changed.wait()
         return self.cidr
 
     def has(self, address: str) -> bool:

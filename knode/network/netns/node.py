@@ -36,7 +36,8 @@ class NodeNetwork:
     def __init__(self, holder: HolderClient, settings: Private) -> None:
         self._holder, self._settings, self.pods = holder, settings, settings.pods
         self._namespace: int | None = None
-        self._registered = False
+        self._address, self._registered = '', False
+        """The address of the namespace, and whether the present holder has it."""
         self._opening = asyncio.Lock()
         self._pools = {kind: Pool(partial(self._fetch, kind)) for kind in (SOCK_STREAM, SOCK_DGRAM)}
 
@@ -55,15 +56,24 @@ class NodeNetwork:
     async def open(self) -> int:
         """Find or create the namespace, and return a descriptor that stays ours. Raises NetworkError."""
         async with self._opening:
+            self._follow()
             if self._namespace is None or not self._registered:
-                if not self.address:
+                if not self._address:
                     raise NetworkError('the node has no podCIDR yet')
                 ours = [] if self._namespace is None else [self._namespace]
-                [self._namespace] = await self._holder.ask('node', ours, name=self._settings.name, address=self.address)
+                [self._namespace] = await self._holder.ask(
+                    'node', ours, name=self._settings.name, address=self._address
+                )
                 self._registered = True
                 for fd in ours:
                     os.close(fd)
             return self._namespace
+
+    def _follow(self) -> None:
+        """Drop the namespace of an earlier podCIDR."""
+        if self._address != self.address:
+            self._address = self.address
+            self.close()
 
     async def register_again(self) -> None:
         """Hand the namespace to a new holder. Raises NetworkError."""
@@ -73,11 +83,13 @@ class NodeNetwork:
 
     def take(self, kind: SocketKind, then: Then) -> None:
         """Call `then`, at once or soon, with a non-blocking socket of the namespace, or with None."""
+        if not self._opening.locked():
+            self._follow()
         self._pools[kind].take(then)
 
     async def socket(self, kind: SocketKind) -> Socket:
         """A non-blocking socket of the namespace, which reaches pods and Services. Raises NetworkError."""
-        return await awaited(self._pools[kind].take)
+        return await awaited(partial(self.take, kind))
 
     async def connect(self, host: str, port: int) -> Socket:
         """Open a TCP connection from the namespace. Raises OSError."""

@@ -11,7 +11,7 @@ from kclient.informer import Informer, by_namespace
 from kcore.contracts import peers
 from kcore.env import Clock
 from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
-from kcore.tasks import start_detached, stop
+from kcore.tasks import first, start_detached, stop
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.permits import Isolated, Permits
@@ -54,10 +54,10 @@ class Enforcer:
         pods.on_change(self._on_pod)
         networks.admit = self._admit
 
-    async def covered(self) -> str:
-        """Wait until `allows` is right for the pods that a previous agent left running, and return the podCIDR."""
+    async def covered(self, other_than: str) -> str:
+        """Wait until `allows` is right for the pods that a previous agent left running, and for `pool.assigned`."""
         await self._known.wait()
-        return self._pool.cidr
+        return await self._pool.assigned(other_than)
 
     def allows(self, server: Frontend, client: str, backend: Backend) -> bool:
         """Whether a pod that has addressed `server` may be relayed to this backend."""
@@ -71,7 +71,9 @@ class Enforcer:
     async def run(self) -> NoReturn:
         while True:
             router, pods = await self._networks.router(), IPv4Network(await self._pool.assigned())
-            moved = start_detached('router of policies', self._networks.router(router))
+            moved = start_detached(
+                'router of policies', first(self._networks.router(router), self._pool.assigned(str(pods)))
+            )
             moved.add_done_callback(lambda _: self._wake.set())
             try:
                 with await self._networks.netfilter() as sock:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
 from ipaddress import IPv4Network
 from typing import NoReturn
@@ -13,7 +13,7 @@ import structlog
 
 from kcore.contracts.private import Published
 from kcore.env import Env
-from kcore.tasks import start_detached, start_restarting, stop
+from kcore.tasks import first, start_detached, start_restarting, stop
 from knode.network.netns.dnat import NOWHERE, Dnat, Route
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.backlog import Backlog, Slicer
@@ -33,10 +33,13 @@ BATCH = 96
 
 class PodSide:
     def __init__(
-        self, env: Env, networks: PodNetworks, addresses: Callable[[], Awaitable[str]], named: Callable[[str], str],
-        egress: Egress | None = None, *, publish: Sequence[Published] = (),
+        self, env: Env, networks: PodNetworks, addresses: Callable[[str], Coroutine[None, None, str]],
+        named: Callable[[str], str], egress: Egress | None = None, *, publish: Sequence[Published] = (),
     ) -> None:  # fmt: skip
-        """addresses: returns the node's podCIDR once `egress` is ready for use. named: see PodPorts."""
+        """addresses: returns the node's podCIDR once `egress` is ready for use, and the podCIDR is not the given one.
+
+        named: see PodPorts.
+        """
         self._env, self.networks, self._addresses, self._named = env, networks, addresses, named
         self._open = asyncio.Event()
         self.found: Found = lambda key, frontends: None
@@ -69,10 +72,9 @@ class PodSide:
             await self._open.wait()
 
     async def _let_out(self, ports: Ports, work: Work) -> NoReturn:
-        router = 0
         while True:
-            router = await self.networks.router(router)
-            pods = IPv4Network(await self._addresses())
+            router = await self.networks.router()
+            pods = IPv4Network(await self._addresses(''))
             if self.networks.node is not None:
                 await self.networks.node.open()
             with await self.networks.netfilter() as rules:
@@ -84,7 +86,7 @@ class PodSide:
                     self.networks.rerouted = ports.announce
                     ports.announce()
                     self._open.set()
-                    await self.networks.router(router)
+                    await first(self.networks.router(router), self._addresses(str(pods)))
                 finally:
                     ports.on_change = lambda frontend, lead: None
                     gate.close()

@@ -13,16 +13,20 @@ import pytest
 
 from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.env import Env
+from kcore.tasks import start_detached, stop
 from knode.network.netns.aliases import API_CLIENT
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import Private
 from knode.network.netns.router import GATEWAY
 from knode.network.proxy.gate import Gate
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
+from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
+from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
 from tests.knode.network.netns.conftest import IDS, holders
+from tests.knode.network.netns.test_gate import HOST, Echo
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
@@ -128,3 +132,25 @@ async def test_a_nodes_network_outlives_its_agent_or_its_holder_and_with_a_pod_b
         await asyncio.get_running_loop().sock_connect(sock, ('127.0.0.1', 80))
     assert (await inmate.do('accept', 'web', 'hello'))[0] == '127.0.0.1'
     assert await seen(third, inmate, A) == A, 'the end of a pod leaves the node reachable'
+
+
+async def test_a_node_that_gets_another_pod_cidr_moves_its_network_and_its_way_out(name, pod):
+    env, pool = Env.real(), AddressPool(RANGES[0])
+    networks = PodNetworks(env, name, IDS, Private('n1', lambda: pool.node, *RANGES))
+    await networks.prepare()
+    work = Work(env.clock, lambda: 24, networks)
+    side = PodSide(env, networks, pool.assigned, str)
+    running = start_detached('pods', side.run(Ports(work, lambda *_: None), work))
+    server, _ = await asyncio.get_running_loop().create_datagram_endpoint(Echo, (HOST, 0))
+    try:
+        for subnet in (3, 4):
+            side._open.clear()
+            pool.set_cidr(f'10.0.{subnet}.0/24')
+            await until(side._open.is_set)
+            inmate = await pod(networks, f'10.0.{subnet}.1')
+            assert await inmate.do('ask', *server.get_extra_info('sockname'), 'hi') == f'127.255.{subnet}.1 hi'
+        assert '10.0.3.1' not in networks._members
+    finally:
+        server.close()
+        await stop(running)
+        networks.close()

@@ -19,6 +19,7 @@ from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
+from knode.node.addresses import AddressPool
 from tests.knode.network.netns.conftest import Make
 from tests.support.waiting import until
 
@@ -34,7 +35,9 @@ async def side(networks: PodNetworks) -> AsyncIterator[Any]:
     work = Work(Env.real().clock, lambda: 24, networks)
     refused: list[tuple[str, int]] = []
     ports = Ports(work, lambda name, frontend, why: refused.append((name, frontend.port)))
-    pods = PodSide(Env.real(), networks, lambda: asyncio.sleep(0, f'{PREFIX}.0/24'), lambda uid: f'pod {uid}')
+    pool = AddressPool()
+    pool.set_cidr(f'{PREFIX}.0/24')
+    pods = PodSide(Env.real(), networks, pool.assigned, lambda uid: f'pod {uid}')
     task = start_detached('side', pods.run(ports, work))
     yield SimpleNamespace(ports=ports, refused=refused)
     await stop(task)
