@@ -125,6 +125,12 @@ def _programs_flag(layout: Layout) -> dict[str, str]:
     return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
 
 
+def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
+    """Private pods find an API server of localhost at the Service's address, where the agents relay its port."""
+    host, port = layout.address('api', n)
+    return {'advertise': f'{layout.kubernetes_service_ip}:{port}'} if layout.is_private and host == LOCALHOST else {}
+
+
 def _private_flag(layout: Layout) -> dict[str, str]:
     return {'private-ranges': f'{layout.pod_range},{layout.service_range}'} if layout.is_private else {}
 
@@ -350,6 +356,7 @@ class Plan:
             'history-dir': str(lay.data / name_of('api', n) / 'history'),
             'service-cidr': lay.service_cidr,
             'addons': '',
+            **_advertise_flag(lay, n),
             **_private_flag(lay),
             **_programs_flag(lay),
             **(_sharing_flags(n) if lay.shared_api_port else {}),

@@ -12,7 +12,7 @@ import pytest
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.ingress import INGRESSES
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, machine_address
-from kcore.meta.gvk import NODES, SERVICES
+from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
 from tests.containers.test_network import NAMES, open_model, settled, tables
 
 pytestmark = pytest.mark.e2e
@@ -123,6 +123,20 @@ async def test_each_node_has_its_own_ports_name_and_localhost_for_pods_with_host
 
     pods.machine.kill('node-1')
     assert await from_pod(pods, 'later', 'localhost:80', **spec) == ['node-1 127.0.0.1']
+
+
+async def test_a_pod_reaches_and_verifies_the_api_server_at_its_endpoint_and_its_service(private_pods):
+    [subset] = (await private_pods.client.get(ENDPOINTS, 'kubernetes', 'default'))['subsets']
+    script = """
+import socket, ssl, sys
+tls = ssl.create_default_context(cafile='/var/run/secrets/kubernetes.io/serviceaccount/ca.crt')
+for port in sys.argv[2:]:
+    tls.wrap_socket(socket.create_connection((sys.argv[1], int(port))), server_hostname=sys.argv[1])
+    print(port)
+"""
+    address, ports = subset['addresses'][0]['ip'], [str(subset['ports'][0]['port']), '443']
+    found = await private_pods.output('p', 'python3', '-c', script, address, *ports, image='docker.io/python')
+    assert found.split() == ports
 
 
 async def test_the_ingress_is_reached_at_its_cluster_ip_and_a_published_port_and_is_not_localhost(private_pods):

@@ -8,9 +8,11 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from tests.conformance.pods import PATIENTLY, ended, first, says
+from tests.e2e.conftest import MODE
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
+not_private = pytest.mark.skipif(bool(MODE), reason="a private node's hostPath is not the machine's")
 
 
 def mounted(*mounts, **more):
@@ -61,6 +63,7 @@ def host_paths(**paths):
     return [{'name': name, 'hostPath': {'path': path, 'type': kind}} for name, (path, kind) in pairs.items()]
 
 
+@not_private
 async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_machine(pods):
     await pods.create('app', 'sh', '-c', 'echo hello; trap exit TERM; sleep 600 & wait')
     pod = await pods.running('app')
@@ -88,6 +91,7 @@ async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_mach
     assert sorted(os.listdir('/var/log')) == machine
 
 
+@not_private
 async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_reader(pods):
     volumes = host_paths(v='/sys/new')
     assert await pods.script('ls -A /v', volumes=volumes, container=mounted(('v', '/v', {'readOnly': True}))) == []
@@ -97,6 +101,7 @@ async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_
     assert '--pod-network private' in message
 
 
+@not_private
 async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(pods, tmp_path):
     container = mounted(('v', '/v', {'mountPropagation': 'Bidirectional'}), securityContext={'privileged': True})
     await pods.create('p', 'true', volumes=host_paths(v=str(tmp_path)), container=container)

@@ -183,6 +183,9 @@ class _Planner:
             offered, port, protocol = self._slices.of(entry), entry['port'], entry.get('protocol') or 'TCP'
             inside, outside, shared = self._routes(entry, offered)
             found = [(spec['clusterIP'], port, inside, True)] if is_ipv4(spec['clusterIP']) else []
+            if self._key == API_SERVICE and facts.private:
+                advertised = (b for b in inside.backends if b.ip == spec['clusterIP'])
+                found += [(b.ip, b.port, replace(inside, backends=(b,)), True) for b in advertised]
             if spec.get('type') in EXTERNAL and entry.get('nodePort') and is_ipv4(facts.address):
                 found += [(ip, entry['nodePort'], outside, True) for ip in (facts.address, facts.private) if ip]
                 found += [
@@ -212,8 +215,13 @@ class _Planner:
             outside = replace(shared, backends=on_each_node([pair for pair in offered if pair[0].node == facts.node]))
             self._local.update(b.ip for b in outside.backends)
         if key == API_SERVICE:
-            inside = replace(inside, backends=tuple(replace(b, via=facts.api_balancer) for b in inside.backends))
+            inside = replace(inside, backends=tuple(map(self._to_api, inside.backends)))
         return inside, outside, shared
+
+    def _to_api(self, backend: Backend) -> Backend:
+        """An API server that advertises the Service's own address listens on the machine's localhost."""
+        local = (LOCALHOST, backend.port) if backend.ip == self._spec['clusterIP'] else None
+        return replace(backend, via=self._facts.api_balancer or local)
 
     def _clients(self, name: str, offered: Offered) -> tuple[ipaddress.IPv4Network, ...]:
         """A port's allowed source ranges: only the machine's, if it leads to localhost or a component; else empty."""
