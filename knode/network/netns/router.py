@@ -80,11 +80,12 @@ class Router:
     def find(self, address: str, processes: Iterable[int]) -> int | None:
         """A descriptor of the namespace with this address, if one of these processes is in it. Raises OSError."""
         for pid in processes if self._has(address) else ():
-            with contextlib.suppress(OSError), open(f'/proc/{pid}/ns/net', 'rb') as file:  # it may have ended
-                with contextlib.closing(self._netlink_in(file.fileno())) as inside:
-                    ends = {(links.index_of_link(b), links.peer_of_link(b)) for b in inside.dump(links.all_links())}
+            with contextlib.suppress(OSError), contextlib.ExitStack() as opened:  # it may have ended
+                opened.callback(os.close, namespace := os.open(f'/proc/{pid}/ns/net', os.O_RDONLY | os.O_CLOEXEC))
+                inside = opened.enter_context(contextlib.closing(self._netlink_in(namespace)))
+                ends = {(links.index_of_link(b), links.peer_of_link(b)) for b in inside.dump(links.all_links())}
                 if (POD_LINK, index_of(address)) in ends:
-                    return os.dup(file.fileno())
+                    return os.dup(namespace)
         return None
 
     def _netlink_in(self, pod: int) -> Netlink:
