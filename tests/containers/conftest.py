@@ -120,3 +120,18 @@ async def pods(machine, registry):
 async def private_pods(private_machine, registry):
     async with open_world(private_machine) as world:
         yield Pods(world, private_machine, registry)
+
+
+@pytest.fixture(scope='package')
+def default_machine(request, user, registry, tmp_path_factory, port_bases):  # noqa: F811
+    """A cluster in the default mode, even if `machine` is private."""
+    if MODE:
+        yield from _cluster(user, tmp_path_factory.mktemp(f'default-{user}'), next(port_bases))
+    else:
+        yield request.getfixturevalue('machine')
+
+
+@pytest.fixture
+async def default_pods(default_machine, registry):
+    async with open_world(default_machine) as world:
+        yield Pods(world, default_machine, registry)

@@ -63,8 +63,8 @@ def host_paths(**paths):
     return [{'name': name, 'hostPath': {'path': path, 'type': kind}} for name, (path, kind) in pairs.items()]
 
 
-@not_private
-async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_machine(pods):
+async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_machine(default_pods):
+    pods = default_pods
     await pods.create('app', 'sh', '-c', 'echo hello; trap exit TERM; sleep 600 & wait')
     pod = await pods.running('app')
     await says(pods, 'app', 'hello')
@@ -91,8 +91,8 @@ async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_mach
     assert sorted(os.listdir('/var/log')) == machine
 
 
-@not_private
-async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_reader(pods):
+async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_reader(default_pods):
+    pods = default_pods
     volumes = host_paths(v='/sys/new')
     assert await pods.script('ls -A /v', volumes=volumes, container=mounted(('v', '/v', {'readOnly': True}))) == []
     await pods.create('q', 'true', volumes=volumes, container=mounted(('v', '/v')))
@@ -101,8 +101,8 @@ async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_
     assert '--pod-network private' in message
 
 
-@not_private
-async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(pods, tmp_path):
+async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(default_pods, tmp_path):
+    pods = default_pods
     container = mounted(('v', '/v', {'mountPropagation': 'Bidirectional'}), securityContext={'privileged': True})
     await pods.create('p', 'true', volumes=host_paths(v=str(tmp_path)), container=container)
     assert '--pod-network private' in await pods.event('Failed')
