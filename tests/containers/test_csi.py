@@ -124,3 +124,15 @@ async def test_a_claim_is_attached_staged_once_and_released_although_agent_and_d
     assert pods.sh('plugin', f'grep -c {name} /proc/mounts; ls {KUBELET}/plugins/kubernetes.io/csi/{name}') == '0'
     assert 'crashed' not in (pods.machine.data / 'logs' / f'{NODE}.log').read_text()
     await pods.client.delete(PERSISTENTVOLUMES, name)
+
+
+@pytest.mark.needs('minutes')
+async def test_a_volume_is_published_again_with_each_refresh_if_its_driver_asks(private_pods, driver):
+    pods = private_pods
+    await pods.client.patch(CSIDRIVERS, driver.name, {'spec': {'requiresRepublish': True}})
+    await pods.idle(
+        nodeName=NODE, volumes=[{'name': 'v', 'csi': {'driver': driver.name}}], container=mounted(('v', '/v'))
+    )
+    pods.kubectl('label', 'pod', 'p', 'refresh=now')
+    await soon(lambda: len(driver.requests('NodePublishVolume')) > 1)
+    await pods.delete('p')
