@@ -69,7 +69,7 @@ from knode.server.stats import StatsHandlers
 
 if TYPE_CHECKING:
     from knode.agent.join import Credentials  # takes `cryptography` in, which an agent with credentials has no use for
-    from knode.csi.volumes import CsiVolumes
+    from knode.pods.csi.volumes import CsiVolumes
 
 log = structlog.get_logger('knode.agent')
 
@@ -149,7 +149,7 @@ def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) ->
 def _csi_volumes(config: NodeConfig, client: Client, platform: Platform) -> CsiVolumes | None:
     if platform.node_root is None:
         return None
-    from knode.csi.volumes import CsiVolumes  # noqa: PLC0415 — only the private mode needs it
+    from knode.pods.csi.volumes import CsiVolumes  # noqa: PLC0415 — only the private mode needs it
 
     return CsiVolumes(config, client, platform.node_root)
 

@@ -31,7 +31,7 @@ from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT
 
 if TYPE_CHECKING:
-    from knode.csi.volumes import CsiVolumes
+    from knode.pods.csi.volumes import CsiVolumes
     from knode.runtime.node_root import NodeRoot
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5

@@ -7,10 +7,10 @@ import random
 
 import pytest
 
-from knode.csi import protocol
-from knode.csi.plan import Wish
-from knode.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, CsiError, encode
 from knode.node.errors import VolumeError
+from knode.pods.csi import protocol
+from knode.pods.csi.plan import Wish
+from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, CsiError, encode
 
 POD = {'metadata': {'name': 'p', 'namespace': 'n', 'uid': 'u'}, 'spec': {'securityContext': {'fsGroup': 7}}}
 

@@ -22,10 +22,10 @@ from kclient.errors import ClientError, Forbidden, Invalid, NotFound
 from kcore.backoff import Backoff
 from kcore.meta.gvk import CSINODES, NODES
 from kcore.meta.objects import Obj, annotations_of, get_path, labels_of, uid_of
-from knode.csi import protocol
-from knode.csi.protocol import NODE, REGISTRATION, NodeInfo
 from knode.node.errors import NodeError, VolumeError
 from knode.node.linux.inotify import DirectoryWatch
+from knode.pods.csi import protocol
+from knode.pods.csi.protocol import NODE, REGISTRATION, NodeInfo
 from knode.runtime.node_root import KUBELET, NodeRoot
 
 log = structlog.get_logger('knode.csi')

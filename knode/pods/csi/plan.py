@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of, uid_of
-from knode.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, encode
 from knode.node.errors import VolumeError
+from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, encode
 from knode.runtime.node_root import KUBELET
 
 PREFIX = 'csi.storage.k8s.io'

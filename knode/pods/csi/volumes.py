@@ -26,13 +26,13 @@ from kcore.contracts.csi import attachment_name, unique_name
 from kcore.meta.gvk import CSIDRIVERS, NODES, SECRETS, SERVICEACCOUNTS, VOLUMEATTACHMENTS
 from kcore.meta.objects import Obj, deleting, get_path, name_of, namespace_of, uid_of
 from kcore.statefile import Damaged, read_state, write_state
-from knode.csi import plan, protocol
-from knode.csi.plan import PREFIX, Wish
-from knode.csi.plugins import Driver, Plugins
-from knode.csi.protocol import NODE, STAGE_UNSTAGE, CsiError, encode
 from knode.node.config import NodeConfig
 from knode.node.errors import NodeError, VolumeError
 from knode.node.machine import short_hash
+from knode.pods.csi import plan, protocol
+from knode.pods.csi.plan import PREFIX, Wish
+from knode.pods.csi.plugins import Driver, Plugins
+from knode.pods.csi.protocol import NODE, STAGE_UNSTAGE, CsiError, encode
 from knode.runtime.node_root import NodeRoot
 
 log = structlog.get_logger('knode.csi')
