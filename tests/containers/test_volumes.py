@@ -8,11 +8,9 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from tests.conformance.pods import PATIENTLY, ended, first, says
-from tests.e2e.conftest import MODE
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
-not_private = pytest.mark.skipif(bool(MODE), reason="a private node's hostPath is not the machine's")
 
 
 def mounted(*mounts, **more):
