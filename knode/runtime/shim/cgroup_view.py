@@ -75,6 +75,8 @@ def sysfs_without_groups() -> Trees:
 
 def _version_1(hierarchies: Collection[str], files: str, enforced: Collection[str]) -> Trees:
     links = {name: joint for joint in hierarchies for name in joint.split(',') if name != joint}
+    if 'cpu' in hierarchies:  # dask knows only the name of the joint hierarchy
+        links['cpu,cpuacct'] = 'cpu'
     yield _directories(hierarchies, links), ROOT
     for joint in hierarchies:
         target = f'{ROOT}/{joint}'
