@@ -45,7 +45,7 @@ def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
 
 @pytest.fixture(scope='package')
 def private_machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
-    """A cluster in the private mode. Its nodes have the machine's folder `shared` at two paths.
+    """A cluster in the private mode. Its nodes have the machine's folder `shared` at three paths.
 
     `published` maps ports of its nodes to those of localhost.
     """
@@ -54,6 +54,7 @@ def private_machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
     published = {80: base + 90, 9100: base + 91, 18090: base + 92, 30080: base + 93}
     flags = [word for target, port in published.items() for word in ('--publish', f'{port}:{target}')]
     flags += ['--mount', f'{shared}:/mnt/shared', '--mount', f'{shared}:/mnt/read-only:ro']
+    flags += ['--mount', f'{shared}:/etc/ssl']  # it covers a mount of the node's own
     for made in _cluster(user, folder, base, *PRIVATE, *flags):
         made.published = published
         yield made

@@ -130,4 +130,5 @@ async def test_mounts_pass_between_the_pods_of_a_node_also_after_its_agent_was_k
     assert {pod: seen(pod) for pod in ('follower', 'none', 'later', 'far')} == {
         'follower': ['a', 'b', 'own'], 'none': [], 'later': ['a', 'b'], 'far': [],
     }  # fmt: skip
+    assert not (pods.machine.data.parent / 'shared' / 'certs').exists()
     assert str(pods.machine.data) not in Path('/proc/self/mountinfo').read_text()

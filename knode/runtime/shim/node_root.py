@@ -80,28 +80,26 @@ def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> None:
     if new:
         kernel.mount(root, root, flags=MS_BIND)
     _confine(root)
-    mounted = () if new else tuple(f'{target.rstrip("/")}/' for _, target, _ in trees)
+    if new:  # later these paths may lead into directories of the machine
+        _make_files(furniture)
+    for n, (tree, target, read_only) in enumerate(trees, 1):
+        if not any(f'{target}/'.startswith(f'{later}/') for _, later, _ in trees[n:]):  # else that one covers it
+            _attach(tree, target, read_only=read_only)
+    kernel.mount('none', '/', flags=MS_REC | MS_SHARED)
 
-    def is_own(path: str) -> bool:
-        """Whether the path is not in a directory of the machine that an earlier agent has mounted."""
-        return not f'{path}/'.startswith(mounted)
 
+def _make_files(furniture: Mapping[str, Any]) -> None:
     for path, target in furniture['links'].items():
-        if is_own(path) and not os.path.lexists(path):
-            _make(os.path.dirname(path), 'directory')
+        _make(os.path.dirname(path), 'directory')
+        if not os.path.lexists(path):
             os.symlink(target, path)
-    if new:
-        kernel.mount('tmpfs', _make('/run', 'directory'), 'tmpfs', MS_NOSUID | MS_NODEV, 'mode=755')
-    for path in filter(is_own, furniture['directories']):
+    kernel.mount('tmpfs', _make('/run', 'directory'), 'tmpfs', MS_NOSUID | MS_NODEV, 'mode=755')
+    for path in furniture['directories']:
         _make(path, 'directory')
     for path, text in furniture['files'].items():
-        if is_own(path) and not os.path.lexists(path):
+        if not os.path.lexists(path):
             host.replace_file(os.path.realpath(path), text.encode(), sync=False)
-    if is_own(temporary := '/tmp'):  # noqa: S108 — the node's own
-        os.chmod(_make(temporary, 'directory'), 0o1777)  # noqa: S103
-    for tree, target, read_only in trees:
-        _attach(tree, target, read_only=read_only)
-    kernel.mount('none', '/', flags=MS_REC | MS_SHARED)
+    os.chmod(_make('/tmp', 'directory'), 0o1777)  # noqa: S103, S108 — the node's own
 
 
 def _entered(namespace: int) -> bool:
