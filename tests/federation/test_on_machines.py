@@ -102,7 +102,7 @@ async def check_services(hub, sites, sockets):
     await settled(mismatches)
     for address in targets['b']:
         with sites['b'].machine.network(), socket.create_connection((address, 80), 30) as sock:
-            assert sock.recv(100).decode() == f'{mapped["b"]}0.1'
+            assert sock.recv(100).decode() == '169.254.1.1', 'a program of another machine is not localhost'
     peers = [{'namespaceSelector': {}}, {'ipBlock': {'cidr': f'{mapped["c"]}0.0/16'}}]
     a.apply(obj('NetworkPolicy', 'p', 'networking.k8s.io/v1', spec={'podSelector': {}, 'ingress': [{'from': peers}]}))
     admitted = 'c'
