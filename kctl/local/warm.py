@@ -16,9 +16,12 @@ from collections.abc import Sequence
 from kcore import imports, process
 from kcore.config import Config
 from kctl.local.components import ENTRIES, Component
+from kctl.local.layout import PRIVATE
 
 LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.metrics')
 """Libraries that several roles use, but that the first one does not import."""
+PRIVATE_NODES = ('knode.runtime.node_root', 'knode.pods.csi.volumes')
+"""The modules that each private node would otherwise import for itself."""
 
 
 def shared(components: Sequence[Component]) -> list[Component]:
@@ -41,6 +44,9 @@ class Warm:
                 importlib.import_module(name)
             if any(c.role == 'node' for c in components):
                 importlib.import_module('kctl.local.pods')  # stops the pods, even if the files have changed by then
+            if any('--pod-network' in c.flags and c.flag('pod-network') == PRIVATE for c in components):
+                for name in PRIVATE_NODES:
+                    importlib.import_module(name)
         for component in components:
             with contextlib.suppress(SystemExit), contextlib.redirect_stderr(io.StringIO()):
                 self._entries[component] = self.entry(component)
