@@ -117,6 +117,7 @@ class Router:
     def sweep(self) -> None:
         """Retry waiting requests and fail overdue ones. Also called at each change of leader."""
         now = self._clock.monotonic()
+        self._leave_removed()
         waiting, self._tickets.waiting = self._tickets.waiting, []
         for ticket in waiting:
             if ticket.deadline > now:
@@ -128,6 +129,13 @@ class Router:
         for number in [number for number, (_, ticket) in self._forwarded.items() if ticket.deadline <= now]:
             self._expire(self._forwarded.pop(number)[1], Timeout('the leader did not answer in time'))
         self._barrier.sweep(now)
+
+    def _leave_removed(self) -> None:
+        """Take tickets back from a leader that has been removed. It hears of no successor to pass them on to."""
+        leader = self._node.leader_id
+        if leader and (former := {target for target, _ in self._forwarded.values()} - {leader}):
+            for peer in sorted(former.difference(self._node.status().conf.voters)):
+                self.peer_lost(peer)
 
     def _expire(self, ticket: Ticket, error: StoreError) -> None:
         self.failed += 1

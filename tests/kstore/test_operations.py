@@ -15,6 +15,7 @@ from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.client.link import ClientLink
 from kstore.errors import BadRequest, Compacted, Refused, Timeout
+from kstore.member.admin import Admin
 from tests.sim.kstore.store_world import StoreWorld
 from tests.support.waiting import until
 
@@ -103,6 +104,24 @@ async def test_the_address_of_a_removed_leader_can_be_reused_by_a_new_member(sto
     await reported(
         client, 'members', lambda members: members.get(4) == store.addresses[leader] and leader not in members
     )
+
+
+async def test_writes_through_followers_go_on_while_the_leader_removes_itself(stores: Stores, monkeypatch):
+    """A leader may hand over before it has deleted its address. The links to it then stay open."""
+    monkeypatch.setattr(Admin, '_set_address', lambda self, ticket, member, address, then: then())
+    store = await stores(3)
+    first = await store.client()
+    await reported(first, 'leader', bool)
+    leader = (await first.status())['leader']
+    client = await store.client(endpoints=[e for m, e in enumerate(store.endpoints, 1) if m != leader])
+    await client.put(b'/k', b'')
+    async with asyncio.TaskGroup() as group:
+        removal, writes = group.create_task(client.member_remove(leader)), 1
+        while not removal.done() and writes < 2000:  # one in each turn of the loop, so that some meet the handover
+            group.create_task(client.put(b'/k', b''))
+            writes += 1
+            await asyncio.sleep(0)
+    assert (await client.get(b'/k')).kv.version == writes
 
 
 async def test_invalid_membership_changes_are_refused(stores: Stores):
