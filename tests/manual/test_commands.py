@@ -63,7 +63,7 @@ def test_every_command_parses(kubectl: bool) -> None:
         '```sh\nA=1 sudo ./scripts/chaos --machines 4\n```',
         '```sh\n./scripts/up \\\n  --exampel hello\n```',
         '```sh\nfor a in 1 2; do python -m kstore putt $a; done\n```',
-        '```sh\necho $(helm list)\n```',
+        '```sh\necho $(minikube ip)\n```',
         '```console\nkm1$ echo a | kubectl get pods --wide\n```',
     ],
 )
