@@ -73,7 +73,8 @@ async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_mach
         nodeName=pod['spec']['nodeName'],
         volumes=host_paths(all='/var/log/', pods=('/var/log/pods', 'Directory'), links='/var/log/containers'),
         container=mounted(
-            ('all', '/var/log'), ('pods', '/pods'), ('links', '/links'), ('all', '/sub', {'subPath': 'pods'})
+            ('all', '/var/log', {'readOnly': True}), ('pods', '/pods'), ('links', '/links'),
+            ('all', '/sub', {'subPath': 'pods'}),
         ),
     )  # fmt: skip
     found = pods.sh('p', f'cat /var/log/containers/{link} /links/{link} /pods/{folder}/c/0.log /sub/{folder}/c/0.log')

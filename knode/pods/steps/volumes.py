@@ -86,6 +86,9 @@ class Mounts:
         mount = replace(mount, source=VAR_LOG, sub_path='')
         own = [replace(mount, source=f'{root}/{name}', target=f'{mount.target}/{name}') for name in OWN]
         own[0] = replace(own[0], read_only=True)  # the agent and the shims follow the paths in `pods`
+        if not mount.read_only and os.access(VAR_LOG, os.W_OK):  # what the pod writes has to reach the machine
+            for name in OWN:
+                Path(VAR_LOG, name).mkdir(0o755, exist_ok=True)
         if all(os.path.isdir(f'{VAR_LOG}/{name}') for name in OWN):
             return [mount, *own]
         names = logs.stand_in(Path(VAR_LOG))

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import os
+from types import SimpleNamespace
 
 from knode.logs.directory import LogDirectory
+from knode.pods.steps import volumes
+from knode.runtime.driver import Mount
 from knode.runtime.shim.logs import LogFile
 
 
@@ -49,3 +52,15 @@ def test_mount_points_follow_the_machines_entries_and_spare_a_shippers_files(tmp
     (machine / 'apt').rmdir()
     assert logs.stand_in(machine) == ['syslog.1']
     assert sorted(os.listdir(logs.root)) == ['containers', 'pods', 'positions.db', 'syslog.1']
+
+
+def test_a_pod_that_may_write_to_the_machines_logs_gets_that_directory_itself(tmp_path, monkeypatch):
+    logs, machine = opened(tmp_path)[0], tmp_path / 'machine'
+    machine.mkdir()
+    monkeypatch.setattr(volumes, 'VAR_LOG', str(machine))
+    step = volumes.Mounts(SimpleNamespace(log_directory=logs))
+    assert step._logs(Mount('', '/log', read_only=True), str(machine))[0].source == str(logs.root)
+    assert os.listdir(machine) == []
+    sources = {mount.target: mount.source for mount in step._logs(Mount('', '/log'), str(machine))}
+    assert sources == {'/log': str(machine), **{f'/log/{name}': f'{logs.root}/{name}' for name in os.listdir(machine)}}
+    assert len(sources) == 3
