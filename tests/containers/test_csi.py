@@ -20,6 +20,7 @@ from kcore.meta.gvk import (
 )
 from tests.containers.csi_driver import KUBELET, ZONE, Driver, as_map
 from tests.containers.test_volumes import host_paths, mounted
+from tests.hush import hushed
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('mount')]
@@ -38,7 +39,7 @@ async def driver(private_pods):
         'tokenRequests': [{'audience': 'vault'}],
     }  # fmt: skip
     await pods.client.create(CSIDRIVERS, {'metadata': {'name': made.name}, 'spec': spec})
-    await pods.make(SECRETS, 'key', stringData={'word': 'sesame'})
+    await pods.make(SECRETS, 'key', stringData={'word': hushed('sesame')})
     await made.start()
     assert await soon(lambda: made.requests('NotifyRegistrationStatus')) == [{1: [1]}]
     yield made
@@ -65,7 +66,7 @@ async def test_a_registered_driver_is_listed_and_serves_an_inline_volume_while_i
     [publish] = driver.requests('NodePublishVolume')
     uid, context = (await pods.client.get(PODS, 'p', pods.namespace))['metadata']['uid'], as_map(publish[8])
     assert publish[4] == [f'{KUBELET}/pods/{uid}/volumes/kubernetes.io~csi/v/mount'.encode()]
-    assert as_map(publish[7]) == {'word': 'sesame'}
+    assert as_map(publish[7]) == {'word': hushed('sesame')}
     assert (context['size'], context['csi.storage.k8s.io/pod.uid']) == ('1', uid)
     assert context['csi.storage.k8s.io/ephemeral'] == 'true'
     assert json.loads(context['csi.storage.k8s.io/serviceAccount.tokens'])['vault']['token'].startswith('eyJ')
@@ -101,7 +102,7 @@ async def test_a_claim_is_attached_staged_once_and_released_although_agent_and_d
     for pod in 'ab':
         await pods.ready(pod)
     [stage] = driver.requests('NodeStageVolume')
-    assert (as_map(stage[2]), as_map(stage[5])) == ({'device': 'x'}, {'word': 'sesame'})
+    assert (as_map(stage[2]), as_map(stage[5])) == ({'device': 'x'}, {'word': hushed('sesame')})
     pods.sh('a', 'echo hello > /v/file')
 
     pods.machine.kill(NODE)

@@ -8,6 +8,7 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from tests.conformance.pods import PATIENTLY, ended, first, says
+from tests.hush import hushed
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
@@ -21,7 +22,7 @@ def mounted(*mounts, **more):
 @pytest.mark.parametrize('image', ['shell', 'host:/bin/sh'])
 async def test_volumes_inside_read_only_volumes_are_mounted_and_stay_over_updates(pods, image):
     await pods.make(CONFIGMAPS, 'conf', data={'main': 'one\n', 'other': 'hidden\n'})
-    await pods.make(SECRETS, 'tls', stringData={'key': 'inner\n'})
+    await pods.make(SECRETS, 'tls', stringData={'key': hushed('inner\n')})
     items = [{'key': 'main', 'path': 'main'}, {'key': 'main', 'path': 'd/site'}, {'key': 'other', 'path': 'other'}]
     volumes = [
         {'name': 'conf', 'configMap': {'name': 'conf', 'items': items}},
@@ -40,10 +41,10 @@ async def test_volumes_inside_read_only_volumes_are_mounted_and_stay_over_update
         'exec 2>&1; cd /conf; cat main d/site tls/all/main tls/key tls/all/a/key d/tls/key new other /empty/tls/key'
     )
     script += '; for d in . d tls tls/all /empty; do touch $d/x 2>&- && echo $d is writable; done; true'
-    assert pods.sh('p', script).split() == ['one'] * 3 + ['inner'] * 6
+    assert pods.sh('p', script).split() == ['one'] * 3 + [hushed('inner')] * 6
     await pods.client.patch(CONFIGMAPS, 'conf', {'data': {'main': 'two\n'}}, pods.namespace)
     found = await until(lambda: pods.sh('p', script).split(), lambda lines: 'one' not in lines, **PATIENTLY)
-    assert found == ['two'] * 3 + ['inner'] * 6
+    assert found == ['two'] * 3 + [hushed('inner')] * 6
 
 
 async def test_no_mount_point_is_made_in_a_read_only_host_path(pods):

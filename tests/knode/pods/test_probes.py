@@ -62,7 +62,7 @@ class Subject:
     def run(self, script) -> None:
         async def main() -> None:
             metrics = ProbeMetrics()
-            host = SimpleNamespace(env=self.env, emit=self._emit, probe_metrics=metrics)
+            host = SimpleNamespace(env=self.env, emit=self._emit, probe_metrics=metrics, node_network=None)
             self.prober = Prober(host, self, lambda: None)  # type: ignore[arg-type]
             view = View(self.pod, {'c': [self.record]}, self.began, 's')
             self.prober.adjust(view)

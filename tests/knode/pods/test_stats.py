@@ -107,7 +107,7 @@ def state(rig: Any, handle: Any) -> SimpleNamespace:
     meta = {'name': 'p', 'namespace': 'default'}
     checkpoint = SimpleNamespace(start_time='2026-01-02T00:00:00Z')
     return SimpleNamespace(
-        pod={'metadata': meta}, uid=handle.uid, checkpoint=checkpoint, handle=handle, driver=rig.driver
+        pod={'metadata': meta}, uid=handle.uid, checkpoint=checkpoint, handle=handle, driver=rig.driver, sandbox='s'
     )
 
 
