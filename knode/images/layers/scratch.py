@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import sys
+import os
 import tempfile
 from contextlib import suppress
 from pathlib import Path
@@ -17,7 +17,7 @@ def temporary_directory() -> Path:
     """A new directory in the usual place, or in /var/tmp if that place cannot hold images. Raises OSError."""
     made = Path(tempfile.mkdtemp(prefix=PREFIX))
     with suppress(OSError):  # the node reports what does not work in the first one
-        if sys.platform == 'linux' and not has_attributes(str(made)):
+        if hasattr(os, 'setxattr') and not has_attributes(str(made)):  # only Linux has it, and runs images
             made, unfit = Path(tempfile.mkdtemp(prefix=PREFIX, dir=ON_DISK)), made
             unfit.rmdir()
     return made
