@@ -113,10 +113,10 @@ class _TlsConnector(aiohttp.BaseConnector):
 
     async def _create_connection(self, req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
         assert isinstance(req.ssl, ssl.SSLContext)
-        protocol = self._factory()
+        protocol, name = self._factory(), req.server_hostname or req.host  # without a name, none would be verified
         try:
             plain = (await self._pods.dial(req.host, req.port or 0)).hand_over(asyncio.Protocol())
-            secure = await self._loop.start_tls(plain, protocol, req.ssl, server_hostname=req.server_hostname)
+            secure = await self._loop.start_tls(plain, protocol, req.ssl, server_hostname=name)
         except ssl.CertificateError as e:
             raise aiohttp.ClientConnectorCertificateError(req.connection_key, e) from e
         except OSError as e:

@@ -38,7 +38,7 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
     spec = {'image': 'python', 'container': container, 'volumes': [{'name': 'v', 'secret': {'secretName': 'tls'}}]}
     await World.create(pods, 'w', 'python3', '-c', WEBHOOK, **spec)
     await World.create(pods, 'host', 'python3', '-c', WEBHOOK, hostNetwork=True, **spec)
-    await pods.ready('w')
+    uncertified = (await pods.ready('w'))['status']['podIP']
     node, here = (await pods.ready('host'))['spec']['nodeName'], f'namespaces/{pods.namespace}'
 
     async def proxied(target):
@@ -55,8 +55,11 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
     for target in (f'{here}/pods/https:w', f'{here}/pods/https:host', f'nodes/https:{node}'):
         assert await proxied(target) == 'here'
     await until(lambda: proxied(f'{here}/services/https:w'), lambda text: text == 'here', **PATIENTLY)
-    ways = {'service': {'namespace': pods.namespace, 'name': 'w'}, 'url': f'https://{address}'}
-    for way, where in ways.items():
+    for way, where, expected in (
+        ('service', {'namespace': pods.namespace, 'name': 'w'}, 'service.example.com" denied the request'),
+        ('url', f'https://{address}', 'url.example.com" denied the request'),
+        ('url', f'https://{uncertified}', 'failed to verify certificate'),
+    ):
         hook = {
             'name': f'{way}.example.com', 'admissionReviewVersions': ['v1'], 'sideEffects': 'None',
             'clientConfig': {way: where, 'caBundle': base64.b64encode(authority.certificate_pem).decode()},
@@ -64,7 +67,7 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
             'rules': [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['*'], 'resources': ['configmaps']}],
         }  # fmt: skip
         await pods.client.create(VALIDATING, {'metadata': {'name': pods.namespace}, 'webhooks': [hook]})
-        await until(refusal, lambda text, way=way: f'{way}.example.com" denied the request' in text, **PATIENTLY)
+        await until(refusal, lambda text, expected=expected: expected in text, **PATIENTLY)
         await pods.client.delete(VALIDATING, pods.namespace)
 
 
