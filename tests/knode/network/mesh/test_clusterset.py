@@ -48,6 +48,9 @@ class Exporter:
         self.pod, self.hidden = (stack.enter_context(socket.create_server((POD, 0))) for _ in range(2))
         self.port = self.pod.getsockname()[1]
         self.address = str(FAR[1]), self.port
+        # The agent dials the other members again and again. This port refuses it, so no handshake outlives a test.
+        self.absent = stack.enter_context(socket.socket())
+        self.absent.bind((self.address[0], 0))
         self.slices = Informer(None, ENDPOINTSLICES, indexers={SERVICE_INDEX: service_of})
         marks = {'labels': {clusterset.SERVICE_LABEL: 's'}, 'annotations': {clusterset.EXPORTED_ANNOTATION: 'true'}}
         pieces = [piece('live', port=self.port, labels={'kubernetes.io/service-name': 's'})]
@@ -60,7 +63,8 @@ class Exporter:
 
     def roster(self, member, namespace='kube-system'):
         self.pair(member)
-        authority, agents = (self.folder / member / 'ca.crt').read_text(), (Agent('n', str(FAR), *self.address),)
+        address = self.address if member == 'own' else self.absent.getsockname()
+        authority, agents = (self.folder / member / 'ca.crt').read_text(), (Agent('n', str(FAR), *address),)
         roster = Roster(member, RANGES.get(member, clusterset.MAPPED[9]), authority, agents, member == 'own')
         return piece(member, namespace, annotations={clusterset.ROSTER_ANNOTATION: roster.encode()})
 
