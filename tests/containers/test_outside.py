@@ -9,12 +9,11 @@ import sys
 
 import pytest
 
-from kclient.errors import ApiError
 from kcore.env import Env
-from kcore.meta.gvk import CONFIGMAPS, SECRETS, SERVICES
+from kcore.meta.gvk import SECRETS, SERVICES
 from kctl.local import credentials, pki
 from tests.conformance.pods import PATIENTLY, World
-from tests.containers.test_servers import VALIDATING, WEBHOOK, probed
+from tests.containers.test_servers import VALIDATING, WEBHOOK, probed, refusal
 from tests.hush import hushed
 from tests.support.waiting import until
 
@@ -45,13 +44,6 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
         async with await pods.client.request('GET', f'/api/v1/{target}:443/proxy/') as answer:
             return await answer.text()
 
-    async def refusal():
-        try:
-            await pods.client.create(CONFIGMAPS, {'metadata': {'generateName': 'c', 'namespace': pods.namespace}})
-        except ApiError as e:
-            return str(e)
-        return ''
-
     for target in (f'{here}/pods/https:w', f'{here}/pods/https:host', f'nodes/https:{node}'):
         assert await proxied(target) == 'here'
     await until(lambda: proxied(f'{here}/services/https:w'), lambda text: text == 'here', **PATIENTLY)
@@ -67,7 +59,7 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
             'rules': [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['*'], 'resources': ['configmaps']}],
         }  # fmt: skip
         await pods.client.create(VALIDATING, {'metadata': {'name': pods.namespace}, 'webhooks': [hook]})
-        await until(refusal, lambda text, expected=expected: expected in text, **PATIENTLY)
+        await until(lambda: refusal(pods), lambda text, expected=expected: expected in text, **PATIENTLY)
         await pods.client.delete(VALIDATING, pods.namespace)
 
 

@@ -21,6 +21,15 @@ pytestmark = pytest.mark.e2e
 PAGE = '<h1>Welcome to nginx!</h1>'
 
 
+async def refusal(pods):
+    """The API server's reason for refusing a new ConfigMap; empty if it accepts it."""
+    try:
+        await pods.client.create(CONFIGMAPS, {'metadata': {'generateName': 'c', 'namespace': pods.namespace}})
+    except ApiError as e:
+        return str(e)
+    return ''
+
+
 def probed(**probe):
     return {'readinessProbe': {**probe, 'periodSeconds': 1, 'timeoutSeconds': 10}}
 
@@ -206,13 +215,6 @@ async def test_the_api_server_reaches_a_low_port_as_a_proxy_and_as_the_client_of
         async with await pods.client.request('GET', path) as answer:
             return await answer.text()
 
-    async def refusal():
-        try:
-            await pods.client.create(CONFIGMAPS, {'metadata': {'generateName': 'c', 'namespace': pods.namespace}})
-        except ApiError as e:
-            return str(e)
-        return ''
-
     await pods.ready('w')
     assert await proxied('pods') == 'here'
     await until(lambda: proxied('services'), lambda text: text == 'here', **PATIENTLY)
@@ -225,5 +227,5 @@ async def test_the_api_server_reaches_a_low_port_as_a_proxy_and_as_the_client_of
             'rules': [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['*'], 'resources': ['configmaps']}],
         }  # fmt: skip
         await pods.client.create(VALIDATING, {'metadata': {'name': pods.namespace}, 'webhooks': [hook]})
-        await until(refusal, lambda text, words=words: words in text, **PATIENTLY)
+        await until(lambda: refusal(pods), lambda text, words=words: words in text, **PATIENTLY)
         await pods.client.delete(VALIDATING, pods.namespace)
