@@ -1,0 +1,84 @@
+"""The gates of one cluster: the defaults of its release, changed by `--feature-gates`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import cache
+
+from kcore.features.table import GATES, NEWEST, OLDEST, RELEASES, RULES, Gate
+from kcore.tasks import BadSetting
+
+_VERSION = re.compile(r'v?1\.([0-9]{1,3})(\.[0-9]+)?')
+_TRUTH = {'true': True, 't': True, '1': True, 'false': False, 'f': False, '0': False}
+"""The texts that Go's strconv.ParseBool accepts, in lower case."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gates:
+    """Several clusters of different releases can share a process, so every component gets its own."""
+
+    minor: int
+    """The minor release. It selects data files and is shown to people; behaviour depends on `is_open` alone."""
+    changed: frozenset[str] = frozenset()
+    """The gates that differ from the release's defaults."""
+    _states: dict[str, bool] = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        rows = (GATES | RULES).items()
+        states = {name: _default(gate, self.minor) != (name in self.changed) for name, gate in rows}
+        object.__setattr__(self, '_states', states)
+
+    def is_open(self, name: str) -> bool:
+        """Whether a gate or rule of the table holds. Raises KeyError for a name that the table lacks."""
+        return self._states[name]
+
+    @property
+    def release(self) -> str:
+        return f'1.{self.minor}'
+
+    @property
+    def version(self) -> str:
+        return RELEASES[self.minor]
+
+    @property
+    def settings(self) -> tuple[str, ...]:
+        """The values of `--feature-gates` that give these gates."""
+        return tuple(f'{name}={str(self.is_open(name)).lower()}' for name in sorted(self.changed))
+
+
+def gates_of(release: str = '', settings: Iterable[str] = ()) -> Gates:
+    """The gates of a release such as `1.35`, by default the newest, with `Name=true` settings. Raises BadSetting."""
+    minor = minor_of(release) if release else NEWEST
+    states = dict(_setting(text, minor) for text in settings if text.strip())
+    return _shared(minor, frozenset(name for name, state in states.items() if state != _default(GATES[name], minor)))
+
+
+def minor_of(release: str) -> int:
+    """The minor release of `1.35` or `v1.35.2`. Raises BadSetting."""
+    found = _VERSION.fullmatch(release.strip())
+    if found is None or int(found[1]) not in RELEASES:
+        raise BadSetting(f'Kubeling serves Kubernetes 1.{OLDEST} to 1.{NEWEST}, not "{release}"')
+    return int(found[1])
+
+
+_shared = cache(Gates)
+
+
+def _default(gate: Gate, minor: int) -> bool:
+    return gate.opens is not None and gate.opens <= minor and (gate.closes is None or minor < gate.closes)
+
+
+def _setting(text: str, minor: int) -> tuple[str, bool]:
+    name, _, word = (part.strip() for part in text.partition('='))
+    gate, state = GATES.get(name), _TRUTH.get(word.lower())
+    if gate is None:
+        raise BadSetting(f'--feature-gates: Kubeling has no gate "{name}"; docs/releases.md lists its gates')
+    if state is None:
+        raise BadSetting(f'--feature-gates: write {name}=true or {name}=false')
+    first, last = gate.settable or (NEWEST + 1, None)
+    if state != _default(gate, minor) and not first <= minor <= (last or NEWEST):
+        always = 'off' if state else 'on'
+        raise BadSetting(f'--feature-gates: {name} is always {always} when Kubeling serves 1.{minor}')
+    return name, state
