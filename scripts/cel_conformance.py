@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from kapi.cel.compiler import check
-from kapi.cel.engine import Budget
-from kapi.cel.lexer import CompileError
-from kapi.cel.parser import parse
-from kapi.cel.releases import STORED
-from kapi.cel.types import DYN
-from kapi.cel.values import TYPE_NAMES, EvalError, UInt
+from kcore.cel.compiler import check
+from kcore.cel.engine import Budget
+from kcore.cel.lexer import CompileError
+from kcore.cel.parser import parse
+from kcore.cel.releases import STORED
+from kcore.cel.types import DYN
+from kcore.cel.values import TYPE_NAMES, EvalError, UInt
 
 TOKEN = re.compile(r""""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|#.*|[{}<>]|[\w.+/-]+""")
 MESSAGES = re.compile(r'TestAllTypes|google\.protobuf|object_value|enum_value|container|unknown|check_only')

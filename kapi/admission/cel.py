@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from kapi.admission.celauthz import Decisions
-from kapi.cel.engine import Budget, OverBudget
-from kapi.cel.lexer import CompileError
-from kapi.cel.library.times import Duration, Timestamp
-from kapi.cel.values import EvalError, Maybe, type_name
+from kcore.cel.engine import Budget, OverBudget
+from kcore.cel.lexer import CompileError
+from kcore.cel.library.times import Duration, Timestamp
+from kcore.cel.values import EvalError, Maybe, type_name
 from kcore.meta.objects import Obj
 
 MESSAGE_CHARS_MAX = 5 * 1024

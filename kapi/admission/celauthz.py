@@ -12,8 +12,8 @@ from typing import TypeVar
 from kapi.admission.chain import Attributes
 from kapi.authn.user import AUTHENTICATED, User
 from kapi.authz import union
-from kapi.cel.library.authorizer import Authorizer, Check, Decision, ResourceCheck
 from kapi.errors import Forbidden
+from kcore.cel.library.authorizer import Authorizer, Check, Decision, ResourceCheck
 
 T = TypeVar('T')
 DECISIONS_MAX = 100

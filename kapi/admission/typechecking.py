@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import islice, product
 
 from kapi.cel.admission import ALWAYS, AUTHORIZER, variables_type
-from kapi.cel.compiler import check
-from kapi.cel.lexer import CompileError
-from kapi.cel.names import unescape
-from kapi.cel.releases import STORED, UNRELEASED
-from kapi.cel.types import DYN, STRING, Type, list_of, map_of
 from kapi.registry.kind import Kind
+from kcore.cel.compiler import check
+from kcore.cel.lexer import CompileError
+from kcore.cel.names import unescape
+from kcore.cel.releases import STORED, UNRELEASED
+from kcore.cel.types import DYN, STRING, Type, list_of, map_of
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.schema import Node

@@ -1,1 +1,1 @@
-"""The Common Expression Language, as rules of custom resources and admission use it."""
+"""What the API server adds to `kcore.cel`: the types of schemas and of admission, and the estimate of cost."""

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kapi.cel.library.authorizer import Authorizer, ResourceCheck
-from kapi.cel.types import BOOL, DYN, INT, STRING, Type, list_of, map_of, struct
+from kcore.cel.library.authorizer import Authorizer, ResourceCheck
+from kcore.cel.types import BOOL, DYN, INT, STRING, Type, list_of, map_of, struct
 
 _TIME, _TEXTS, _LABELS = Type('timestamp'), list_of(STRING), map_of(STRING, STRING)
 _PLAIN = frozenset({'bool', 'bytes', 'double', 'duration', 'int', 'null_type', 'string', 'timestamp', 'uint'})

@@ -15,11 +15,11 @@ from functools import reduce
 from operator import or_
 from typing import NamedTuple
 
-from kapi.cel.checker import Typed
 from kapi.cel.decls import STRING, Decl
-from kapi.cel.library import Overload
-from kapi.cel.macros import RESULT
-from kapi.cel.types import OPTIONAL, Type
+from kcore.cel.checker import Typed
+from kcore.cel.library import Overload
+from kcore.cel.macros import RESULT
+from kcore.cel.types import OPTIONAL, Type
 
 ENDLESS = 2**64 - 1
 """The value at which sums and products of costs saturate."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from kapi.cel.names import escape, unescape
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
+from kcore.cel.names import escape, unescape
 
 REQUEST_BYTES = 3 * 1024 * 1024
 _DATE_BYTES, _MOMENT_BYTES, _SPAN_BYTES = 12, 32, 32

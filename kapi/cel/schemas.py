@@ -11,12 +11,12 @@ from functools import partial
 from typing import Any
 
 from kapi.cel.decls import Decl
-from kapi.cel.library.times import duration, timestamp
-from kapi.cel.names import RESERVED, escape
-from kapi.cel.types import STRING, Type, list_of, map_of
-from kapi.cel.values import EvalError, Unordered
-from kapi.schemas.formats import go_duration
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child
+from kcore.cel.library.times import duration, timestamp
+from kcore.cel.names import RESERVED, escape
+from kcore.cel.types import STRING, Type, list_of, map_of
+from kcore.cel.values import EvalError, Unordered
+from kcore.meta.formats import go_duration
 
 _FORMATS: Mapping[str, Callable[[str], Any]] = {
     'date-time': lambda text: timestamp(text.upper()),

@@ -8,19 +8,19 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
 
-from kapi.cel.compiler import check, instantiation_error
 from kapi.cel.cost import ENDLESS, estimate
 from kapi.cel.decls import Decl
-from kapi.cel.lexer import CompileError
-from kapi.cel.parser import parse
-from kapi.cel.releases import NEW, STORED
 from kapi.cel.schemas import type_of_decl
-from kapi.cel.types import BOOL, DYN, STRING, Type, optional_of
 from kapi.crd.paths import BadPath, follow
 from kapi.crd.rules import RULES_WORD
 from kapi.registry.broken import forbidden, invalid, not_supported, required
 from kapi.registry.strategy import Invalid
 from kapi.schemas.structural import Props, children
+from kcore.cel.compiler import check, instantiation_error
+from kcore.cel.lexer import CompileError
+from kcore.cel.parser import parse
+from kcore.cel.releases import NEW, STORED
+from kcore.cel.types import BOOL, DYN, STRING, Type, optional_of
 
 EXPRESSION_CHARS_MAX = 10_000
 EXPRESSION_MAX = 10_000_000

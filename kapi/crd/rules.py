@@ -12,15 +12,15 @@ from typing import Any
 
 import orjson
 
-from kapi.cel.engine import Budget, OverBudget
-from kapi.cel.lexer import CompileError
-from kapi.cel.parser import parse
 from kapi.cel.schemas import to_cel
-from kapi.cel.values import NONE, EvalError, Maybe, NoOverload
 from kapi.crd.paths import BadPath, follow
 from kapi.crd.values import MISSING, NO_FIELD, paired, step, unchanged
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import Props
+from kcore.cel.engine import Budget, OverBudget
+from kcore.cel.lexer import CompileError
+from kcore.cel.parser import parse
+from kcore.cel.values import NONE, EvalError, Maybe, NoOverload
 from kcore.meta.equality import equal
 
 RULES_WORD = 'x-kubernetes-validations'

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from kapi.crd.rules import RULES_WORD
 from kapi.registry.broken import forbidden, invalid, required
 from kapi.registry.strategy import Invalid
-from kapi.schemas import patterns
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, Props
+from kcore.meta import patterns
 
 ROOT, FIELD, ITEM = 'at the root', 'for specified object fields', 'for specified array items'
 _NOT_IN_JUNCTORS = {

@@ -17,13 +17,13 @@ from typing import Any
 
 import orjson
 
-from kapi.cel.library.conversions import text as go_text
 from kapi.registry.broken import duplicate, required, shown, too_long, too_many
 from kapi.registry.strategy import Cause, Invalid
-from kapi.schemas import patterns
-from kapi.schemas.formats import format_check
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child, children
+from kcore.cel.library.conversions import text as go_text
+from kcore.meta import patterns
 from kcore.meta.equality import equal
+from kcore.meta.formats import format_check
 
 MISSING: Any = object()
 """Marks that there is no old value, or that none can be matched with the new element."""

@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kapi.cel.admission import ALWAYS, AUTHORIZER, variables_type
-from kapi.cel.compiler import check, instantiation_error
-from kapi.cel.lexer import CompileError
-from kapi.cel.releases import NEW, STORED
-from kapi.cel.types import BOOL, DYN, Type
-from kapi.cel.values import PROTOBUF_NAMES
 from kapi.kinds.field import Field, unique
+from kcore.cel.compiler import check, instantiation_error
+from kcore.cel.lexer import CompileError
+from kcore.cel.releases import NEW, STORED
+from kcore.cel.types import BOOL, DYN, Type
+from kcore.cel.values import PROTOBUF_NAMES
 from kcore.meta import names
 
 EXPRESSION_BYTES_MAX = 16 * 1024

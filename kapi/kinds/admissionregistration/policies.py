@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kapi.cel.names import RESERVED
 from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.matching import check_match, default_match
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.rules import check_selector
+from kcore.cel.names import RESERVED
 from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.cel.types import BOOL, NULL, STRING
 from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.policies import PolicyStrategy
 from kapi.kinds.admissionregistration.webhooks import GROUP
@@ -13,6 +12,7 @@ from kapi.kinds.printing import AGE, UNSET, count_of
 from kapi.kinds.rules import check_conditions
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
+from kcore.cel.types import BOOL, NULL, STRING
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, name_of

@@ -10,8 +10,8 @@ from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.printing import AGE, count_of
 from kapi.registry.kind import Col
-from kapi.schemas.formats import FORMATS
 from kcore.meta import names
+from kcore.meta.formats import FORMATS
 from kcore.meta.objects import Obj
 
 GROUP = 'admissionregistration.k8s.io'

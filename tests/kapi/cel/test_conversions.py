@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kapi.cel.engine import Budget
-from kapi.cel.values import EvalError
+from kcore.cel.engine import Budget
+from kcore.cel.values import EvalError
 
 AT = "timestamp('2009-02-13T23:31:30Z')"
 EVENING = "timestamp('2009-02-13T02:00:00Z')"

@@ -8,14 +8,14 @@ from random import Random
 
 import pytest
 
-from kapi.cel.compiler import check
-from kapi.cel.engine import Budget, OverBudget
-from kapi.cel.lexer import CompileError
-from kapi.cel.library import FUNCTIONS
-from kapi.cel.prices import PRICES
-from kapi.cel.releases import NEW, STORED, for_new_expressions
-from kapi.cel.types import DYN
-from kapi.cel.values import EvalError, type_name
+from kcore.cel.compiler import check
+from kcore.cel.engine import Budget, OverBudget
+from kcore.cel.lexer import CompileError
+from kcore.cel.library import FUNCTIONS
+from kcore.cel.prices import PRICES
+from kcore.cel.releases import NEW, STORED, for_new_expressions
+from kcore.cel.types import DYN
+from kcore.cel.values import EvalError, type_name
 
 NAMES = {'o': {'a': {'b': 1}, 'list': [3, 4]}}
 TRUE = r"""

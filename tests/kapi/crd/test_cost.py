@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from kapi.cel import cost
-from kapi.cel.compiler import check
 from kapi.cel.cost import ENDLESS
 from kapi.cel.decls import Decl, decl_of
-from kapi.cel.releases import NEW
 from kapi.cel.schemas import type_of_decl
 from kapi.crd.checks import check_schema
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
+from kcore.cel.compiler import check
+from kcore.cel.releases import NEW
 
 
 def estimate(rule: str, decl: Decl) -> int:

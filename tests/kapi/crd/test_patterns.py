@@ -8,7 +8,7 @@ import pytest
 
 from kapi.crd.checks import check_schema
 from kapi.crd.values import Values
-from kapi.schemas import patterns
+from kcore.meta import patterns
 
 
 def field(**schema: Any) -> dict[str, Any]:

@@ -73,7 +73,7 @@ def test_a_missing_key_refuses_instead_of_crashing() -> None:
 
 
 def test_a_rule_that_would_take_too_long_is_not_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr('kapi.cel.engine.BUDGET', 1000)
+    monkeypatch.setattr('kcore.cel.engine.BUDGET', 1000)
     props = ruled('self.items.all(a, self.items.all(b, a <= b || a >= b))')
     [(_, message)] = judged(props, {'spec': {'items': list(range(100))}})
     assert 'running out of cost budget' in message

@@ -13,8 +13,8 @@ from kapi.crd.names import accept
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
 from kapi.registry.table import cells
 from kapi.registry.write import STATUS
-from kapi.schemas.formats import format_check
 from kcore.env import Env
+from kcore.meta.formats import format_check
 from kcore.meta.objects import Obj
 from tests.kapi.crd.conftest import definition
 from tests.kapi.crd.test_rules import INT, RULES, STR, fields

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from urllib.parse import parse_qs, quote, unquote_to_bytes
 
-from kapi.cel.library.table import Table, succeeds
-from kapi.cel.values import EvalError
+from kcore.cel.library.table import Table, succeeds
+from kcore.cel.values import EvalError
 
 _URL = re.compile(
     r'(?:(?P<scheme>[A-Za-z][A-Za-z0-9+.-]*):)?(?://(?:[^/?#]*@)?(?P<host>[^/?#]*))?(?P<path>[^?#]*)(?:\?(?P<query>[^#]*))?'

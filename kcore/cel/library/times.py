@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import partial
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from kapi.cel.library.table import Table
-from kapi.cel.values import EvalError, int64, quotient
+from kcore.cel.library.table import Table
+from kcore.cel.values import EvalError, int64, quotient
 from kcore.meta.times import UNITS, duration_ns
 
 SECOND = 10**9

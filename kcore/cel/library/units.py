@@ -9,8 +9,8 @@ from fractions import Fraction
 from functools import partial
 from typing import Any
 
-from kapi.cel.library.table import Table, succeeds
-from kapi.cel.values import INT_MAX, EvalError
+from kcore.cel.library.table import Table, succeeds
+from kcore.cel.values import INT_MAX, EvalError
 from kcore.meta.quantity import QuantityError, parse
 
 _NUMBER = '0|[1-9][0-9]{0,18}'

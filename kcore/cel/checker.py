@@ -9,11 +9,11 @@ from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from kapi.cel.library import FUNCTIONS, Overload
-from kapi.cel.macros import RESULT, expand
-from kapi.cel.parser import Expr
-from kapi.cel.types import BOOL, DYN, ERROR, INT, OPTIONAL, Inference, Type, more_general, optional_of
-from kapi.cel.values import TYPE_NAMES
+from kcore.cel.library import FUNCTIONS, Overload
+from kcore.cel.macros import RESULT, expand
+from kcore.cel.parser import Expr
+from kcore.cel.types import BOOL, DYN, ERROR, INT, OPTIONAL, Inference, Type, more_general, optional_of
+from kcore.cel.values import TYPE_NAMES
 
 _TYPE_PARAMETERS = {'list': (DYN,), 'map': (DYN, DYN), OPTIONAL: (DYN,)}
 Mistake = tuple[int, str]

@@ -12,9 +12,9 @@ from decimal import Decimal
 from math import isfinite
 from typing import Any
 
-from kapi.cel.library.table import Table
-from kapi.cel.library.times import Duration, Timestamp
-from kapi.cel.values import (
+from kcore.cel.library.table import Table
+from kcore.cel.library.times import Duration, Timestamp
+from kcore.cel.values import (
     INT_MIN,
     PROTOBUF_NAMES,
     UINT_MAX,

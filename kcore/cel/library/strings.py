@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any
 
-from kapi.cel.library.table import Table
-from kapi.cel.values import EvalError, NoOverload
-from kapi.schemas import patterns
+from kcore.cel.library.table import Table
+from kcore.cel.values import EvalError, NoOverload
+from kcore.meta import patterns
 
 _SPACES = '\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000' + ''.join(map(chr, range(0x2000, 0x200B)))
 

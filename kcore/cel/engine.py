@@ -10,12 +10,12 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from kapi.cel.library import implementation
-from kapi.cel.library.operators import has_key
-from kapi.cel.names import unescape
-from kapi.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
-from kapi.cel.prices import PRICES, TURNS
-from kapi.cel.values import NONE, TYPE_NAMES, EvalError, Maybe, NoOverload, UInt
+from kcore.cel.library import implementation
+from kcore.cel.library.operators import has_key
+from kcore.cel.names import unescape
+from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
+from kcore.cel.prices import PRICES, TURNS
+from kcore.cel.values import NONE, TYPE_NAMES, EvalError, Maybe, NoOverload, UInt
 
 CALL_COST_MAX = 1_000_000
 """The cost limit of one evaluation, in cel-go's units: 1 for an access or a simple call."""

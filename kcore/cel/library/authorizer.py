@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from kapi.cel.library.table import Table
-from kapi.cel.values import EvalError
+from kcore.cel.library.table import Table
+from kcore.cel.values import EvalError
 from kcore.meta.selectors import SelectorError, parse_field_selector
 
 _AUTHORIZER, _PATH, _GROUP, _RESOURCE, _DECISION = (

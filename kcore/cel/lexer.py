@@ -6,7 +6,7 @@ import math
 import re
 from typing import Any, NamedTuple
 
-from kapi.cel.values import EvalError, int64, uint64
+from kcore.cel.values import EvalError, int64, uint64
 
 _TOKEN = re.compile(
     r"""(?P<space>(?:\s|//[^\n]*)+)

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Literal
 
-from kapi.cel.lexer import CompileError, Token, Tokens
-from kapi.cel.library import FUNCTIONS
-from kapi.cel.names import RESERVED, unescape
-from kapi.cel.values import TYPE_NAMES, type_name
+from kcore.cel.lexer import CompileError, Token, Tokens
+from kcore.cel.library import FUNCTIONS
+from kcore.cel.names import RESERVED, unescape
+from kcore.cel.values import TYPE_NAMES, type_name
 
 Kind = Literal[
     'literal', 'name', 'select', 'has', 'call', 'method', 'index', 'list', 'map', 'item', 'operator', 'choice', 'loop'

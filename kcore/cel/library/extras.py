@@ -12,12 +12,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from kapi.cel.library.lists import comparable, extreme, total
-from kapi.cel.library.operators import NUMBER, has_key, in_list
-from kapi.cel.library.table import Table
-from kapi.cel.library.times import Duration
-from kapi.cel.library.units import compare
-from kapi.cel.values import INT_MIN, UINT_MAX, EvalError, UInt, identity, int64
+from kcore.cel.library.lists import comparable, extreme, total
+from kcore.cel.library.operators import NUMBER, has_key, in_list
+from kcore.cel.library.table import Table
+from kcore.cel.library.times import Duration
+from kcore.cel.library.units import compare
+from kcore.cel.values import INT_MIN, UINT_MAX, EvalError, UInt, identity, int64
 
 
 def _spread(function: Callable[[list[Any]], Any]) -> Callable[..., Any]:

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kapi.cel import literals
-from kapi.cel.checker import Checker, Typed
-from kapi.cel.lexer import CompileError, located
-from kapi.cel.parser import TooDeep, parse
-from kapi.cel.types import Type
-from kapi.cel.values import EvalError
+from kcore.cel import literals
+from kcore.cel.checker import Checker, Typed
+from kcore.cel.lexer import CompileError, located
+from kcore.cel.parser import TooDeep, parse
+from kcore.cel.types import Type
+from kcore.cel.values import EvalError
 
 MISTAKES_MAX = 100
 """The most errors that are reported for one expression; cel-go's figure."""
 
 
 def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> Typed:
-    """Parse and type-check an expression. `libraries` are those of `kapi.cel.releases`. Raises CompileError."""
+    """Parse and type-check an expression. `libraries` are those of `kcore.cel.releases`. Raises CompileError."""
     lenient = 'extras' in libraries
     try:
         checker = Checker(parse(source, strict=not lenient), names, libraries)

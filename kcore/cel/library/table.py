@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kapi.cel.values import EvalError
+from kcore.cel.values import EvalError
 
 Table = Mapping[str, Callable[..., Any]]
 """Implementations by signature."""

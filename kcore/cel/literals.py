@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from kapi.cel.checker import Mistake, Typed
-from kapi.cel.library import implementation
-from kapi.cel.library.conversions import check_clause, clauses
-from kapi.cel.library.strings import regex
-from kapi.cel.library.table import succeeds
-from kapi.cel.types import DYN
-from kapi.cel.values import EvalError, type_name
+from kcore.cel.checker import Mistake, Typed
+from kcore.cel.library import implementation
+from kcore.cel.library.conversions import check_clause, clauses
+from kcore.cel.library.strings import regex
+from kcore.cel.library.table import succeeds
+from kcore.cel.types import DYN
+from kcore.cel.values import EvalError, type_name
 
 _CONVERSIONS = frozenset({'bool', 'bytes', 'double', 'duration', 'dyn', 'int', 'string', 'timestamp', 'type', 'uint'})
 _SEARCHES = frozenset({'matches', 'find', 'findAll'})

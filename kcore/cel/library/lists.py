@@ -7,10 +7,10 @@ from functools import partial
 from itertools import pairwise
 from typing import Any
 
-from kapi.cel.library.operators import ORDERED
-from kapi.cel.library.table import Table
-from kapi.cel.library.times import Duration
-from kapi.cel.values import EvalError, NoOverload, UInt, equal, identity, int64, type_name, uint64
+from kcore.cel.library.operators import ORDERED
+from kcore.cel.library.table import Table
+from kcore.cel.library.times import Duration
+from kcore.cel.values import EvalError, NoOverload, UInt, equal, identity, int64, type_name, uint64
 
 
 def comparable(items: list[Any]) -> list[Any]:

@@ -1,4 +1,4 @@
-"""The functions and operators of CEL in Kubernetes, by library; `kapi.cel.releases` says which may be used.
+"""The functions and operators of CEL in Kubernetes, by library; `kcore.cel.releases` says which may be used.
 
 Each library is a table from signature to implementation, which serves the evaluator, the type checker and the cost
 estimate. `string.split(string) list<string>` is a method, `ip/isCanonical(string) bool` is the function
@@ -15,10 +15,10 @@ from functools import cache, lru_cache
 from itertools import product
 from typing import Any
 
-from kapi.cel.library import authorizer, conversions, extras, formats, lists, network, operators, strings, times, units
-from kapi.cel.library.table import Table
-from kapi.cel.types import DYN, Type
-from kapi.cel.values import NoOverload, type_name
+from kcore.cel.library import authorizer, conversions, extras, formats, lists, network, operators, strings, times, units
+from kcore.cel.library.table import Table
+from kcore.cel.types import DYN, Type
+from kcore.cel.values import NoOverload, type_name
 
 _SIGNATURE = re.compile(r'(?:(?P<receiver>[\w.|<,>]+)\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)')
 LIBRARIES: Mapping[str, Table] = {

@@ -5,8 +5,8 @@ The evaluator runs macros directly. Source: cel-go parser/macro.go, ext/comprehe
 
 from __future__ import annotations
 
-from kapi.cel.parser import Expr
-from kapi.cel.values import type_name
+from kcore.cel.parser import Expr
+from kcore.cel.values import type_name
 
 RESULT = '@result'
 

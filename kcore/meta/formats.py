@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from datetime import date
 from functools import partial
 
-from kapi.schemas import patterns
+from kcore.meta import patterns
 from kcore.meta.times import duration_ns
 
 Check = Callable[[str], bool]

@@ -6,7 +6,7 @@ from collections import ChainMap
 from collections.abc import Callable, Iterable, MutableMapping
 from dataclasses import dataclass, field
 
-from kapi.cel.lexer import CompileError
+from kcore.cel.lexer import CompileError
 
 TYPE_PARTS_MAX = 1_000
 """The size limit of a type. A short expression can double the size of a type with each macro."""

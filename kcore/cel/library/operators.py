@@ -7,8 +7,8 @@ import operator
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kapi.cel.library.table import Table
-from kapi.cel.values import NONE, EvalError, Maybe, NoOverload, TypeValue, equal, int64, quotient, type_name, uint64
+from kcore.cel.library.table import Table
+from kcore.cel.values import NONE, EvalError, Maybe, NoOverload, TypeValue, equal, int64, quotient, type_name, uint64
 
 NUMBER = 'int|uint|double'
 ORDERED = (NUMBER, 'bool', 'string', 'bytes', 'timestamp', 'duration')

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from kapi.cel.library.network import url
-from kapi.cel.library.table import Table, succeeds
-from kapi.cel.values import NONE, Maybe
-from kapi.schemas.formats import FORMATS
+from kcore.cel.library.network import url
+from kcore.cel.library.table import Table, succeeds
+from kcore.cel.values import NONE, Maybe
 from kcore.meta import names
+from kcore.meta.formats import FORMATS
 
 
 def _unless(valid: Callable[[str], bool], complaint: str) -> Callable[[str], list[str]]:

@@ -1,0 +1,1 @@
+"""The Common Expression Language: parser, type checker, evaluator and the libraries of Kubernetes."""
