@@ -30,7 +30,24 @@ GATES = {
     'CoordinatedLeaderElection': Gate(None),
     'CrossNamespaceVolumeDataSource': Gate(None),
     'DeploymentReplicaSetTerminatingReplicas': Gate(35),
-    'DynamicResourceAllocation': Gate(34),
+    'DRAAdminAccess': Gate(34, (34, 35)),
+    'DRAConsumableCapacity': Gate(36, (34, None)),
+    'DRADerivedAttributes': Gate(None),
+    'DRADeviceBindingConditions': Gate(36, (34, None)),
+    'DRADeviceCompatibilityGroups': Gate(None),
+    'DRADeviceTaintRules': Gate(37, (37, None)),
+    'DRADeviceTaints': Gate(36, (35, None)),
+    'DRAExtendedResource': Gate(36, (35, 36)),
+    'DRAFractionalCapacityRange': Gate(37, (37, None)),
+    'DRAListTypeAttributes': Gate(None),
+    'DRANodeAllocatableResources': Gate(None),
+    'DRAOptionalNodeOperations': Gate(None),
+    'DRAPartitionableDevices': Gate(36, (35, None)),
+    'DRAPartitionableDevicesType': Gate(None),
+    'DRAPrioritizedList': Gate(34, (34, 36)),
+    'DRAResourceClaimDeviceStatus': Gate(0),
+    'DRAResourceClaimGranularStatusAuthorization': Gate(36, (36, None)),
+    'DynamicResourceAllocation': Gate(34, (34, 34)),
     'HPAConfigurableTolerance': Gate(35, (33, 36)),
     'HPAScaleToZero': Gate(None),
     'ImageVolume': Gate(35),
@@ -55,5 +72,11 @@ RULES: dict[str, Gate] = {
     # Controllers and the scheduler.
     # Nodes.
     # Devices.
+    'device errors match declarative validation': Gate(35),
+    'errors in keys of device maps name the map': Gate(36),
+    'errors of a capacity range name the default': Gate(37),
+    'generated claims block the deletion of their pod': Gate(34, closes=35),
+    'slices are selected by pool': Gate(37),
+    'uppercase device drivers get a warning': Gate(35),
 }
 """Changes that upstream made without a gate. No flag sets them."""
