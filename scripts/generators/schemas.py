@@ -1,109 +1,111 @@
-"""Derive `kapi/schemas/releases/RELEASE.json.gz` from a real Kubernetes of that release.
+"""Derive `kapi/schemas/releases/RELEASE.json.gz` from what Kubernetes publishes; the result is committed.
 
-Run `python -m scripts.generators.schemas /path/to/kube-apiserver KUBECONFIG`, where the kubeconfig names a running
-instance of that program; the result is committed. The server's OpenAPI gives the structure and the merge rules. The
-program's Go types give what OpenAPI lacks: pointers, omitted fields and protobuf numbers. Format: see
-`kapi/schemas/builtin.py`.
+    python -m scripts.generators.schemas 1.36 TREE/api/openapi-spec/swagger.json TREE/staging/src/k8s.io
+
+The published OpenAPI gives the kinds, the required fields and the merge rules. The Go source gives what that file
+lacks: pointers, omitted fields, protobuf numbers, defaults and enumerations. Both must name the same fields.
+Format: see `kapi/schemas/builtin.py`.
 """
 
 from __future__ import annotations
 
 import argparse
 import gzip
-import subprocess
+import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import orjson
 
-from scripts.generators.gotypes import Program
+from scripts.generators.gosource import Field, Source
 
 Json = dict[str, Any]
 Row = tuple[str, int, str, str, str]
 
 TARGET = Path(__file__).parents[2] / 'kapi/schemas/releases'
-META = 'io.k8s.apimachinery.pkg.apis.meta.v1'
-EXTENSIONS = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1'
-SPECIAL = {
-    f'{META}.Time': 'T', f'{META}.MicroTime': 'M', f'{META}.Duration': 'D', f'{META}.FieldsV1': 'R',
-    'io.k8s.apimachinery.pkg.api.resource.Quantity': 'Q', 'io.k8s.apimachinery.pkg.util.intstr.IntOrString': 'I',
-    'io.k8s.apimachinery.pkg.runtime.RawExtension': 'R', f'{EXTENSIONS}.JSON': 'R',
-    f'{EXTENSIONS}.JSONSchemaPropsOrArray': 'A', f'{EXTENSIONS}.JSONSchemaPropsOrBool': 'B',
-    f'{EXTENSIONS}.JSONSchemaPropsOrStringArray': 'S',
-}  # fmt: skip
-"""Types that write their own JSON."""
-STRING_LISTS = ('.ExtraValue', '.Verbs')
-"""Slices that protobuf wraps in a message."""
-SCALARS = {'bool': 'b', 'string': 's', 'int32': 'v', 'int64': 'v', 'float64': 'd'}
-UNPUBLISHED = (f'{META}.PartialObjectMetadata',)
-"""Messages that the OpenAPI does not name."""
-
-METRICS = 'io.k8s.metrics.pkg.apis.metrics.v1beta1'
-_METADATA: Row = ('metadata', 1, f'@{META}.ObjectMeta', 'o', 'v1.ObjectMeta')
-_SAMPLE: list[Row] = [_METADATA, ('timestamp', 2, 'T', '', 'v1.Time'), ('window', 3, 'D', '', 'v1.Duration')]
-METRICS_STRUCTS: dict[str, list[Row]] = {
-    f'{METRICS}.ContainerMetrics': [('name', 1, 's', '', 'string'), ('usage', 2, 'Q', 'm', 'v1.ResourceList')],
-    f'{METRICS}.NodeMetrics': [*_SAMPLE, ('usage', 4, 'Q', 'm', 'v1.ResourceList')],
-    f'{METRICS}.PodMetrics': [
-        *_SAMPLE, ('containers', 4, f'@{METRICS}.ContainerMetrics', 'r', '[]v1beta1.ContainerMetrics'),
-    ],
-}  # fmt: skip
-"""The structs of the metrics API, which upstream serves from another program."""
-ADMISSION = 'io.k8s.api.admissionregistration.v1'
-PROMOTED = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
-"""Kinds that we serve in v1 while the release has them in v1alpha1."""
-BY_NAME = {
-    'x-kubernetes-list-type': 'map', 'x-kubernetes-list-map-keys': ['name'],
-    'x-kubernetes-patch-merge-key': 'name', 'x-kubernetes-patch-strategy': 'merge',
-}  # fmt: skip
-MORE_KINDS = {
-    **{f'metrics.k8s.io/v1beta1/{kind}': f'{METRICS}.{kind}' for kind in ('NodeMetrics', 'PodMetrics')},
-    **{f'admissionregistration.k8s.io/v1/{kind}': f'{ADMISSION}.{kind}' for kind in PROMOTED},
-}
-ALIASES = {'authentication.k8s.io/v1beta1/SelfSubjectReview': 'io.k8s.api.authentication.v1.SelfSubjectReview'}
 GVK = 'x-kubernetes-group-version-kind'
+META = 'k8s.io/apimachinery/pkg/apis/meta/v1'
+EXTENSIONS = 'k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1'
+_TEXT, _OBJECT = {'type': 'string'}, {'type': 'object'}
+SPECIAL: dict[str, tuple[str, Json]] = {
+    f'{META}.Time': ('T', _TEXT | {'format': 'date-time'}),
+    f'{META}.MicroTime': ('M', _TEXT | {'format': 'date-time'}),
+    f'{META}.Duration': ('D', _TEXT),
+    f'{META}.FieldsV1': ('R', _OBJECT),
+    'k8s.io/apimachinery/pkg/api/resource.Quantity': ('Q', {'oneOf': [_TEXT, {'type': 'number'}]}),
+    'k8s.io/apimachinery/pkg/util/intstr.IntOrString': (
+        'I', {'format': 'int-or-string', 'oneOf': [{'type': 'integer'}, _TEXT]},
+    ),
+    'k8s.io/apimachinery/pkg/runtime.RawExtension': ('R', _OBJECT),
+    f'{EXTENSIONS}.JSON': ('R', {}),
+    f'{EXTENSIONS}.JSONSchemaPropsOrArray': ('A', {}),
+    f'{EXTENSIONS}.JSONSchemaPropsOrBool': ('B', {}),
+    f'{EXTENSIONS}.JSONSchemaPropsOrStringArray': ('S', {}),
+}  # fmt: skip
+"""Types that write their own JSON: their shape and their schema."""
+SCALARS: dict[str, tuple[str, Json, Any]] = {
+    'bool': ('b', {'type': 'boolean'}, False),
+    'string': ('s', _TEXT, ''),
+    'int32': ('v', {'type': 'integer', 'format': 'int32'}, 0),
+    'int64': ('v', {'type': 'integer', 'format': 'int64'}, 0),
+    'float64': ('d', {'type': 'number', 'format': 'double'}, 0),
+    '[]byte': ('y', _TEXT | {'format': 'byte'}, None),
+}
+"""The shape, the schema and the zero of each."""
+STRING_LISTS = ('.AttestationValue', '.ExtraValue', '.Verbs')
+"""Slices that protobuf wraps in a message."""
+UNREFERRED = (f'{META}.Patch', 'k8s.io/apimachinery/pkg/version.Info')
+"""Schemas that only paths refer to."""
+METRICS = 'k8s.io/metrics/pkg/apis/metrics'
+"""Upstream serves this API from another program, so its OpenAPI is not published."""
+POLICIES = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
+"""Kinds that we serve in v1 also in the releases that have them only in an earlier version."""
+ADMISSION = 'k8s.io/api/admissionregistration'
+ALIASES = {'authentication.k8s.io/v1beta1/SelfSubjectReview': 'io.k8s.api.authentication.v1.SelfSubjectReview'}
+LAST_WITH_ITEM_DEFAULTS = 36
+"""The last release whose OpenAPI gives the elements of lists and maps a default."""
+LAST_WITHOUT_ENUM = {f'{ADMISSION}/v1.ScopeType': 34}
+"""Until these releases, upstream's generator overlooked that a type is an enumeration."""
+_COLLECTION = re.compile(r'(\[\]|map\[[^]]+\])(.+)')
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument('apiserver', type=Path, help='the program; kubectl is expected beside it')
-    parser.add_argument('kubeconfig')
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument('release')
+    parser.add_argument('swagger', type=Path, help='OpenAPI v2, or its definitions as a JSON Schema')
+    parser.add_argument('roots', type=Path, nargs='+', help='folders with the modules of k8s.io; the first one wins')
     options = parser.parse_args()
-
-    def get(path: str) -> Any:
-        command = [options.apiserver.with_name('kubectl'), '--kubeconfig', options.kubeconfig, 'get', '--raw', path]
-        return orjson.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
-
-    schemas: Json = {}
-    for path in sorted(get('/openapi/v3')['paths']):
-        found = get(f'/openapi/v3/{path}').get('components', {}).get('schemas', {})
-        schemas |= {name: bare(schema) for name, schema in found.items() if name.startswith('io.k8s.')}
-    version = get('/version')
-    data = release(schemas, Program(options.apiserver))
-    target = TARGET / f'{version["major"]}.{version["minor"]}.json.gz'
+    document = orjson.loads(options.swagger.read_bytes())
+    published = document.get('definitions') or document['$defs']
+    data = release(published, Source(options.roots), int(options.release.partition('.')[2]))
+    target = TARGET / f'{options.release}.json.gz'
     target.write_bytes(gzip.compress(orjson.dumps(data, option=orjson.OPT_SORT_KEYS), 9, mtime=0))
     print(f'{target}: {len(data["kinds"])} kinds, {len(data["structs"])} structs')
 
 
-def bare(schema: Json) -> Json:
-    """The schema without descriptions, which are upstream's words."""
-    kept = {key: value for key, value in schema.items() if key != 'description'}
-    if 'properties' in kept:
-        kept['properties'] = {key: bare(value) for key, value in kept['properties'].items()}
-    return kept
+def release(published: Json, source: Source, minor: int) -> Json:
+    made = Derivation(published, source, minor)
+    for name, schema in published.items():
+        if any(re.fullmatch(r'v\d+', gvk['version']) for gvk in schema.get(GVK, ())):
+            made.add(go_name(name))
+    for name in UNREFERRED:
+        made.add_schema(name)
+    made.add_struct(f'{META}.PartialObjectMetadata')
+    data: Json = {'schemas': made.schemas, 'structs': made.structs}
 
-
-def release(schemas: Json, program: Program) -> Json:
-    kinds = served_kinds(schemas)
-    types = {definition_name(name): at for name, at in program.structs().items()}
-    structs = collect(program, [types[name] for name in (*kinds.values(), *UNPUBLISHED)])
-    young = collect(program, [types[f'{ADMISSION}alpha1.{kind}'] for kind in PROMOTED])
-    more = orjson.loads(orjson.dumps(young).replace(b'v1alpha1', b'v1')) | METRICS_STRUCTS
-    for name in more.keys() - structs.keys():
-        structs[name], schemas[name] = more[name], schema_of(more[name])
-    for key, name in MORE_KINDS.items():
-        add_kind(schemas, name, dict(zip(('group', 'version', 'kind'), key.split('/'), strict=True)))
-    return {'kinds': kinds | MORE_KINDS | ALIASES, 'schemas': schemas, 'structs': structs}
+    metrics = Derivation(published, source, minor)
+    for kind in ('NodeMetrics', 'PodMetrics', 'NodeMetricsList', 'PodMetricsList'):
+        metrics.add(name := f'{METRICS}/v1beta1.{kind}')
+        metrics.schemas[definition_name(name)][GVK] = [{'group': 'metrics.k8s.io', 'version': 'v1beta1', 'kind': kind}]
+    metrics.copy_into(data, 'v1beta1', 'v1beta1')
+    metrics.copy_into(data, 'v1beta1', 'v1')
+    if definition_name(f'{ADMISSION}/v1.{POLICIES[0]}') not in published:
+        policies = Derivation(published, source, minor)
+        for kind in (*POLICIES, *(f'{kind}List' for kind in POLICIES)):
+            policies.add(f'{ADMISSION}/v1alpha1.{kind}')
+        policies.copy_into(data, 'v1alpha1', 'v1')
+    return data | {'kinds': served_kinds(data['schemas']) | ALIASES}
 
 
 def served_kinds(schemas: Json) -> dict[str, str]:
@@ -112,85 +114,139 @@ def served_kinds(schemas: Json) -> dict[str, str]:
         f'{gvk["group"]}/{gvk["version"]}/{gvk["kind"]}': name
         for name, schema in schemas.items()
         for gvk in schema.get(GVK, ())
-        if not gvk['kind'].endswith('List') and not (name.startswith(META) and gvk['group'])
+        if not gvk['kind'].endswith('List') and not (name.startswith(definition_name(META)) and gvk['group'])
     }
 
 
-def definition_name(go_name: str) -> str:
+def definition_name(name: str) -> str:
     """`k8s.io/api/core/v1.Pod` → `io.k8s.api.core.v1.Pod`."""
-    return go_name.replace('k8s.io/', 'io.k8s.', 1).replace('/', '.')
+    return name.replace('k8s.io/', 'io.k8s.', 1).replace('/', '.')
 
 
-def collect(program: Program, todo: list[int]) -> dict[str, list[Row]]:
-    """The fields of these structs, and of all that they refer to."""
-    found: dict[str, list[Row]] = {}
-    while todo:
-        at = todo.pop()
-        name = definition_name(program.full_name(at))
-        if name not in found:
-            found[name] = [
-                row(program, field.type, field.tags, todo) for field in program.fields(at) if 'protobuf' in field.tags
-            ]
-    return found
+def go_name(definition: str) -> str:
+    package, _, name = definition.removeprefix('io.k8s.').rpartition('.')
+    return f'k8s.io/{package.replace(".", "/")}.{name}'
 
 
-def row(program: Program, at: int, tags: dict[str, str], todo: list[int]) -> Row:
-    name, *options = tags.get('json', '').split(',')
-    flags = 'o' * ('omitempty' in options) + 'z' * ('omitzero' in options)
-    if program.kind(at) == 'pointer':
-        flags, at = flags + 'p', program.element(at)
-    text, kind = program.text(at), program.kind(at)
-    if kind in {'slice', 'map'} and not shape(program, at, todo):
-        flags, at = flags + ('r' if kind == 'slice' else 'm'), program.element(at)
-    found = shape(program, at, todo)
-    if not found:
-        raise ValueError(f'the type {text} of the field {name} is not handled')
-    return name, int(tags['protobuf'].split(',')[1]), found, flags, text
+class Derivation:
+    """The schemas and structs of some types, and of all that they refer to."""
+
+    def __init__(self, published: Json, source: Source, minor: int) -> None:
+        self._published, self._source, self._minor = published, source, minor
+        self.schemas: Json = {}
+        self.structs: dict[str, list[Row]] = {}
+
+    def add(self, kind: str) -> None:
+        self.add_schema(kind)
+        if not kind.endswith('List'):
+            self.add_struct(kind)
+
+    def copy_into(self, data: Json, version: str, served: str) -> None:
+        """Add to `data` what it lacks, under another version."""
+        for part, found in (('schemas', self.schemas), ('structs', self.structs)):
+            data[part] = orjson.loads(orjson.dumps(found).replace(version.encode(), served.encode())) | data[part]
+
+    def add_struct(self, name: str) -> None:
+        if (key := definition_name(name)) not in self.structs:
+            self.structs[key] = rows = []
+            rows += [self._row(field) for field in self._source.fields(name) if 'protobuf' in field.tags]
+
+    def add_schema(self, name: str) -> None:
+        if (key := definition_name(name)) in self.schemas:
+            return
+        if name in SPECIAL:
+            self.schemas[key] = SPECIAL[name][1]
+            return
+        fields, published = dict(self._json_fields(name)), self._published.get(key)
+        if published is None and name.startswith(METRICS):
+            required = [key for key, field in fields.items() if 'omitempty' not in field.tags['json']]
+            published = {'properties': {key: {} for key in fields}, 'required': required}
+        if published is None or (differing := fields.keys() ^ published.get('properties', {}).keys()):
+            raise SystemExit(f'{name}: the source and the OpenAPI differ in {published and sorted(differing)}')
+        self.schemas[key] = schema = _OBJECT | _rules(published)
+        if fields:
+            schema['properties'] = {
+                key: self._property(name, field, _rules(published['properties'][key])) for key, field in fields.items()
+            }
+
+    def _json_fields(self, name: str) -> Iterator[tuple[str, Field]]:
+        for field in self._source.fields(name):
+            key = field.tags.get('json', '-').partition(',')[0]
+            if key != '-':
+                yield from [(key, field)] if key else self._json_fields(field.type)
+
+    def _underlying(self, expression: str) -> str:
+        """A scalar, a collection, or the name of a struct."""
+        if expression in SPECIAL or not expression.startswith('k8s.io/'):
+            return expression
+        base = self._source.type(expression).base
+        return expression if base == 'struct' else self._underlying(base)
+
+    def _row(self, field: Field) -> Row:
+        key, *options = field.tags.get('json', '').split(',')
+        flags = 'o' * ('omitempty' in options) + 'z' * ('omitzero' in options) + 'p' * field.type.startswith('*')
+        one = whole = field.type.removeprefix('*')
+        if not self._shape(one) and (collection := _COLLECTION.fullmatch(self._underlying(one))):
+            flags, one = flags + ('r' if collection[1] == '[]' else 'm'), collection[2]
+        if not (shape := self._shape(one)):
+            raise SystemExit(f'the type {whole} of the field {key} is not handled')
+        printed = re.sub(r'k8s\.io/[^.]*/', '', whole).replace('[]byte', '[]uint8')
+        return key, int(field.tags['protobuf'].split(',')[1]), shape, flags, printed
+
+    def _shape(self, expression: str) -> str:
+        """The shape of a single value; empty for a list or map."""
+        if expression.startswith('k8s.io/') and expression.endswith(STRING_LISTS):
+            return 'L'
+        base = self._underlying(expression)
+        if known := SPECIAL.get(base) or SCALARS.get(base):
+            return known[0]
+        if not base.startswith('k8s.io/'):
+            return ''
+        self.add_struct(base)
+        return f'@{definition_name(base)}'
+
+    def _property(self, owner: str, field: Field, rules: Json) -> Json:
+        schema = self._value(field.type, omitted='omitempty' in field.tags['json']) | rules
+        if default := field.markers.get('default'):
+            constant = re.fullmatch(r'ref\((\w+)\)', default)
+            package = owner.rpartition('.')[0]
+            schema['default'] = self._source.constant(f'{package}.{constant[1]}') if constant else orjson.loads(default)
+        return _wrapped(schema, described=field.is_described)
+
+    def _value(self, expression: str, *, omitted: bool = False) -> Json:
+        """The schema of a type. Its default is its zero, where Go cannot tell that from an absent value."""
+        named = expression.removeprefix('*')
+        base = self._underlying(named)
+        zero: Any = None
+        if base in SCALARS:
+            schema, zero = dict(SCALARS[base][1]), None if omitted else SCALARS[base][2]
+            is_enum = named != base and 'enum' in self._source.type(named).markers
+            if is_enum and self._minor > LAST_WITHOUT_ENUM.get(named, 0):
+                schema['enum'] = sorted(set(self._source.type(named).values))
+        elif collection := _COLLECTION.fullmatch(base):
+            item = self._value(collection[2])
+            item = _wrapped(item if self._minor <= LAST_WITH_ITEM_DEFAULTS else _without(item, 'default'))
+            is_list = collection[1] == '[]'
+            schema = {'type': 'array', 'items': item} if is_list else _OBJECT | {'additionalProperties': item}
+        else:
+            self.add_schema(base)
+            schema, zero = {'$ref': f'#/components/schemas/{definition_name(base)}'}, None if base in SPECIAL else {}
+        return schema if zero is None or named != expression else schema | {'default': zero}
 
 
-def shape(program: Program, at: int, todo: list[int]) -> str:
-    """The shape of a single value; empty for a list or map. A struct is added to `todo`."""
-    kind, name = program.kind(at), definition_name(program.full_name(at))
-    if name in SPECIAL:
-        return SPECIAL[name]
-    if kind == 'struct':
-        todo.append(at)
-        return f'@{name}'
-    if kind == 'slice':
-        return 'L' if name.endswith(STRING_LISTS) else 'y' if program.kind(program.element(at)) == 'uint8' else ''
-    return SCALARS.get(kind, '')
+def _rules(published: Json) -> Json:
+    return {key: value for key, value in published.items() if key == 'required' or key.startswith('x-kubernetes-')}
 
 
-def reference(name: str) -> Json:
-    return {'$ref': f'#/components/schemas/{name}'}
+def _without(schema: Json, word: str) -> Json:
+    return {key: value for key, value in schema.items() if key != word}
 
 
-def schema_of(rows: list[Row]) -> Json:
-    """The OpenAPI of a struct that the server does not publish."""
-    named = {letter: name for name, letter in SPECIAL.items()}
-    properties: Json = {}
-    for name, _, letter, flags, _ in rows:
-        one = {'type': 'string'} if letter in {'s', 'D'} else reference(named.get(letter, letter[1:]))
-        if 'r' in flags:
-            merge = BY_NAME if name in {'matchConditions', 'variables'} else {'x-kubernetes-list-type': 'atomic'}
-            one = {'type': 'array', 'items': one, **merge}
-        properties[name] = {'type': 'object', 'additionalProperties': one} if 'm' in flags else one
-    required = [name for name, _, _, flags, _ in rows if 'o' not in flags]
-    return {'type': 'object', 'properties': properties, **({'required': required} if required else {})}
-
-
-def add_kind(schemas: Json, name: str, gvk: dict[str, str]) -> None:
-    """Make a struct a kind, and give it a list."""
-    type_meta = dict.fromkeys(('apiVersion', 'kind'), {'type': 'string'})  # noqa: RUF024 — only written out
-    schemas[name]['properties'] |= type_meta
-    schemas[name][GVK] = [gvk]
-    items = {'type': 'array', 'items': reference(name)}
-    schemas[f'{name}List'] = {
-        'type': 'object',
-        'required': ['items'],
-        'properties': {**type_meta, 'items': items, 'metadata': reference(f'{META}.ListMeta')},
-        GVK: [gvk | {'kind': f'{gvk["kind"]}List'}],
-    }
+def _wrapped(schema: Json, *, described: bool = False) -> Json:
+    """OpenAPI v3 allows nothing beside a reference, not even a description."""
+    if '$ref' not in schema or (len(schema) == 1 and not described):
+        return schema
+    return {'allOf': [{'$ref': schema['$ref']}]} | _without(schema, '$ref')
 
 
 if __name__ == '__main__':
