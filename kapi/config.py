@@ -78,9 +78,8 @@ class ApiConfig(Config):
         (), description='Admission plugins to enable in addition to the defaults.'
     )
     disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
-    feature_gates: tuple[str, ...] = Field(
-        (), description='Name=true pairs that open the gates PodLevelResources and HPAConfigurableTolerance.'
-    )
+    kubernetes_version: str = Field('', description='Release of Kubernetes to serve, such as 1.35.')
+    feature_gates: tuple[str, ...] = Field((), description='Name=true and Name=false pairs; see docs/releases.md.')
     machine_programs: MachinePrograms = Field(
         'allow', description='Whether pods may have host:, py:// and venv: images.'
     )

@@ -18,6 +18,7 @@ import orjson
 from kclient.errors import ApiError, BadRequest, Timeout, Unavailable, failure, from_status
 from kclient.kubeconfig import ClientConfig
 from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
+from kclient.release import Release
 from kclient.transport import READS, WATCHES, Call, HttpTransport, Observer
 from kcore.env import Env
 from kcore.meta.gvk import BadNameError, Resource
@@ -57,6 +58,7 @@ class Client:
     ) -> None:
         """observe: is called for every request that was sent, retries included; for metrics."""
         self.env = env
+        self.release = Release()
         self._transport = HttpTransport(config, env, user_agent, observe)
         self._lane = ''
         self._turns = Turns(REQUESTS_AT_ONCE, PATIENCE_S)

@@ -24,6 +24,7 @@ from kcontrol.figures import Figures
 from kcontrol.templates import Templates
 from kcore.ages import Deadlines
 from kcore.env import Env
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, controller_of, key_of, namespace_of, status_of
 from kcore.meta.patch import two_way_merge_patch
@@ -158,6 +159,8 @@ class Ctx:
     templates: Templates = field(default_factory=Templates)
     not_before: dict[str, float] = field(default_factory=dict)
     """For each key in work, the monotonic second before which it is not reconciled again."""
+    gates: Gates = DEFAULT
+    """The cluster's gates. The controllers restart when they change."""
 
     @property
     def deadlines(self) -> Deadlines:

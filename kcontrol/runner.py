@@ -76,6 +76,7 @@ class Runner:
                 queue,
                 declared.name,
                 figures=self.metrics.figures,
+                gates=client.release.gates,
             )
             ctx.templates = templates
             if declared.name == FEDERATION:

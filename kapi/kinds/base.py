@@ -5,7 +5,7 @@ It runs their checks, and tolerates errors that the stored object already has.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import orjson
@@ -31,8 +31,8 @@ class BuiltinStrategy(Strategy):
     rechecks_name = True
     """Whether an update that changes `generateName` has it checked as a create does."""
 
-    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
-        drop_gated(new, old, gates)
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
+        drop_gated(new, old, self.gates)
         return []
 
     def check(self, obj: Field) -> None:
@@ -52,30 +52,39 @@ class BuiltinStrategy(Strategy):
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         if old is None:
-            return iter(_run(new, None, (self._check_name, self.check, self.check_create)))
+            return iter(self._run(new, None, (self._check_name, self.check, self.check_create)))
         return self.new_errors(new, old, self._recheck_name, self.check, self.check_update)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
         return self.new_errors(new, old, lambda obj: self.check_status(obj['status']))
 
     def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
-        for found in _run(new, old, (self.warn,)):
+        for found in self._run(new, old, (self.warn,)):
             yield f'{found.field}: {found.message}' if found.field else found.message
 
     def found(self, new: Obj, old: Obj | None, *checks: Callable[[Field], None]) -> list[Invalid]:
         """The errors of a create, or the new errors of an update."""
-        return _run(new, None, checks) if old is None else list(self.new_errors(new, old, *checks))
+        return self._run(new, None, checks) if old is None else list(self.new_errors(new, old, *checks))
 
     def errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> list[Invalid]:
         """The errors of an update. The stored object is copied and defaulted only when there seem to be some."""
-        return _run(new, old, checks) and _run(new, self._defaulted(old), checks)
+        return self._run(new, old, checks) and self._run(new, self._defaulted(old), checks)
 
     def new_errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> Iterator[Invalid]:
         """The errors of an update, except those that an update without changes would have too."""
         if found := self.errors(new, old, *checks):
             old = self._defaulted(old)
-            stored = set(_run(old, old, checks))
+            stored = set(self._run(old, old, checks))
             yield from (error for error in found if error not in stored)
+
+    def _run(self, new: Obj, old: Obj | None, checks: Iterable[Callable[[Field], None]]) -> list[Invalid]:
+        root = Root(new, old, self.gates)
+        try:
+            for check in checks:
+                check(root)
+        except QuantityError as error:  # the schema checks the syntax of a quantity, but not its length
+            root.report(Invalid('[]', f'Invalid value: {error}'))
+        return root.errors
 
     def _defaulted(self, stored: Obj) -> Obj:
         obj: Obj = orjson.loads(orjson.dumps(stored))
@@ -99,16 +108,6 @@ class PlainStrategy(BuiltinStrategy):
     """A kind that has no `metadata.generation`."""
 
     generation = False
-
-
-def _run(new: Obj, old: Obj | None, checks: Iterable[Callable[[Field], None]]) -> list[Invalid]:
-    root = Root(new, old)
-    try:
-        for check in checks:
-            check(root)
-    except QuantityError as error:  # the schema checks the syntax of a quantity, but not its length
-        root.report(Invalid('[]', f'Invalid value: {error}'))
-    return root.errors
 
 
 def ensure_spec(obj: Obj) -> Obj:

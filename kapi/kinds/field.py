@@ -12,6 +12,7 @@ from typing import Any
 from kapi.kinds.compare import differences
 from kapi.registry import broken
 from kapi.registry.strategy import Invalid
+from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kcore.meta.quantity import parse
@@ -136,6 +137,11 @@ class Field:
         if isinstance(above, list):
             return above[self.key] if self.key < len(above) else None
         return above.get(self.key) if above else None
+
+    @property
+    def gates(self) -> Gates:
+        """The gates of the cluster that checks the object."""
+        return self.parent.gates
 
     @property
     def stored(self) -> Field:
@@ -305,11 +311,13 @@ class Entry(Field):
 class Root(Field):
     """The cursor on the whole object."""
 
-    __slots__ = ('_old', 'errors')
+    __slots__ = ('_gates', '_old', 'errors')
 
-    def __init__(self, value: Obj, old: Obj | None = None) -> None:
+    def __init__(self, value: Obj, old: Obj | None = None, gates: Gates | None = None) -> None:
+        """gates: needed if any check asks for a gate."""
         self.value = value
         self._old = old
+        self._gates = gates
         self.errors: list[Invalid] = []
 
     @property
@@ -319,6 +327,11 @@ class Root(Field):
     @property
     def old(self) -> Any:
         return self._old
+
+    @property
+    def gates(self) -> Gates:
+        assert self._gates is not None, 'a check asks for a gate, but its Root was given none'
+        return self._gates
 
     def report(self, error: Invalid) -> None:
         self.errors.append(error)

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from kapi.kinds import formats
 from kapi.kinds.field import Field, Root, unique
+from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -121,8 +122,8 @@ def check_balancer_addresses(status: Field) -> None:
         ingress['hostname'].optional(formats.host_name)
 
 
-def balancer_warnings(obj: Obj) -> list[str]:
-    root = Root(obj)
+def balancer_warnings(obj: Obj, gates: Gates) -> list[str]:
+    root = Root(obj, gates=gates)
     for ingress in root['status']['loadBalancer']['ingress']:
         warn_ip(ingress.holding(ingress.get('ip')))
     return [f'{found.field}: {found.message}' for found in root.errors]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from kapi.registry.kind import Kind
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 
 
@@ -26,7 +27,8 @@ def key_prefix(resource: Resource) -> str:
 class Catalog:
     """Kinds by group, version and plural; `generation` grows with every change, so that documents can be cached."""
 
-    def __init__(self, kinds: Iterable[Kind]) -> None:
+    def __init__(self, kinds: Iterable[Kind], gates: Gates = DEFAULT) -> None:
+        self.gates = gates
         self._kinds: dict[tuple[str, str, str], Kind] = {}
         self._stored: dict[str, dict[tuple[str, str], Kind]] = {}
         """The kinds by their key prefix in the store, and then by group and version."""
@@ -37,7 +39,7 @@ class Catalog:
             self.add(kind)
 
     def add(self, kind: Kind) -> None:
-        r = kind.resource
+        kind, r = kind.under(self.gates), kind.resource
         self._kinds[r.group, r.version, r.plural] = kind
         self._stored.setdefault(key_prefix(kind.storage or r), {})[r.group, r.version] = kind
         self._named.clear()

@@ -7,13 +7,14 @@ at run time, so that everything below the declaration is shared.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
 from typing import Any
 
 from kapi.registry.conversion import Conversion
 from kapi.registry.strategy import Strategy
+from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -44,6 +45,8 @@ class Col:
     priority: int = 0
     """The column's priority: 0 is always shown, 1 only with `-o wide`."""
     description: str = ''
+    gate: str = ''
+    """The column is shown only while this gate is open."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +120,27 @@ class Kind:
     """Tells apart kinds of the same name over time: what was rendered for one must not be shown for another."""
     plural_kind: str = ''
     """Kind of a list of objects; `<kind>List` when empty."""
+    gate: str = ''
+    """The kind is served by default only while this gate is open."""
+    _gates: Gates | None = None
+
+    def under(self, gates: Gates) -> Kind:
+        """The kind as a cluster with these gates has it. The catalog and the registry bind every kind."""
+        if self._gates is gates:
+            return self
+        if gates not in self._bound:
+            self._bound[gates] = replace(
+                self,
+                strategy=self.strategy.under(gates),
+                columns=tuple(c for c in self.columns if not c.gate or gates.is_open(c.gate)),
+                alias=self.alias and replace(self.alias, stored=self.alias.stored.under(gates)),
+                _gates=gates,
+            )
+        return self._bound[gates]
+
+    @cached_property
+    def _bound(self) -> dict[Gates, Kind]:
+        return {}
 
     @property
     def list_kind(self) -> str:

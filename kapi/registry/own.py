@@ -30,6 +30,7 @@ class OwnWrites:
         self._options = WriteOptions(field_manager=manager)
         self._registry = registry
         self.cache = registry.cache
+        self.gates = registry.gates
         self.clock = clock
 
     def of_additions(self) -> OwnWrites:

@@ -79,14 +79,13 @@ class Registry:
         self.cache = cache
         self.env = env
         self.admission = admission
+        self.gates = catalog.gates
         self.ownership = Ownership(env, node_of, catalog)
         self._validating = asyncio.Lock()
         self.hooks: dict[str, Hooks] = {}
         """The hooks of each resource that has any, by its qualified name."""
         self.ttl_s: dict[str, int] = {}
         """Seconds to live by qualified resource name (Events)."""
-        self.gates: frozenset[str] = frozenset()
-        """The feature gates that the operator has opened."""
 
     def key(self, kind: Kind, namespace: str, name: str) -> str:
         prefix = key_prefix(kind.storage or kind.resource)
@@ -124,6 +123,7 @@ class Registry:
 
         Raises AlreadyExists, InvalidObject, and what admission raises.
         """
+        kind = kind.under(self.gates)
         metadata.wipe(metadata.place(kind, obj, namespace), dry_run=write.options.dry_run)
         if kind.has_status and not kind.strategy.status_on_create:
             obj.pop('status', None)
@@ -149,7 +149,7 @@ class Registry:
     async def _create_once(self, attributes: Attributes, obj: Obj, write: Write) -> Entry:
         kind, namespace, strategy = attributes.kind, attributes.namespace, attributes.kind.strategy
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
-        write.warnings += strategy.adapt(obj, None, self.gates)
+        write.warnings += strategy.adapt(obj, None)
         strategy.prepare(obj, None)
         if attributes.needs_defaults or not strategy.keeps_normal_form:
             normalise(kind, obj)
@@ -190,7 +190,7 @@ class Registry:
 
         Raises NotFound, Conflict, InvalidObject, and the errors of `transform` and admission.
         """
-        key = self.key(kind, namespace, name)
+        kind, key = kind.under(self.gates), self.key(kind, namespace, name)
         hooks = self.hooks.get(kind.resource.qualified) if not write.subresource else None
         while True:
             claims: list[str] = []
@@ -263,7 +263,7 @@ class Registry:
             new = attributes.obj = clone(new)  # it may share parts with `old`
             await _mutate(self.admission, attributes, new, write)
             strategy.default(new)
-        write.warnings += strategy.adapt(new, old, self.gates)
+        write.warnings += strategy.adapt(new, old)
         broken = list(metadata.validate_change(kind, new, old))
         if write.subresource:
             strategy.stamp_status(new, old, self.env.clock.wall)
@@ -303,7 +303,7 @@ class Registry:
 
         Returns the object and whether it is gone. Raises NotFound, Conflict.
         """
-        key = self.key(kind, namespace, name)
+        kind, key = kind.under(self.gates), self.key(kind, namespace, name)
         entry = self.cache.peek(key)
         current = entry.versioned if entry is not None else None
         for _ in range(DELETE_ATTEMPTS_MAX):

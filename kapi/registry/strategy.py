@@ -6,12 +6,14 @@ what needs the store (address allocation, quota) is admission's or the registry'
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+import copy
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from types import MappingProxyType
-from typing import Literal
+from typing import Literal, Self
 
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 
 Cause = Literal[
@@ -45,6 +47,8 @@ class Invalid:
 class Strategy:
     """The rules that most kinds share; a kind overrides what differs."""
 
+    gates: Gates = DEFAULT
+    """The gates of the cluster. Each server has its own copy of a strategy; see `Kind.under`."""
     generation = True
     """metadata.generation grows by one whenever `spec` changes."""
     generation_metadata: tuple[str, ...] = ()
@@ -77,6 +81,14 @@ class Strategy:
     deletion_finalizers: tuple[str, ...] = ()
     """Finalizers that are added when the object's deletion begins, for a cleanup by the server itself."""
 
+    def under(self, gates: Gates) -> Self:
+        """This strategy for a cluster with these gates."""
+        if gates == self.gates:
+            return self
+        bound = copy.copy(self)
+        bound.gates = gates
+        return bound
+
     def default(self, obj: Obj) -> None:
         """Fill in the API's defaults, in place; idempotent. Runs on every write and after mutating admission."""
 
@@ -88,11 +100,8 @@ class Strategy:
         """Fill in the defaults for a write that takes the spec from the stored object."""
         self.default(obj)
 
-    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
-        """Fit any write to the served release, in place, before `prepare`. Returns warnings.
-
-        `gates` are the feature gates that the operator has opened.
-        """
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
+        """Fit any write to the served release, in place, before `prepare`. Returns warnings."""
         return []
 
     def prepare(self, new: Obj, old: Obj | None) -> None:

@@ -19,6 +19,7 @@ from kapi.registry.normal import Path, keep_amounts, normalise
 from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import Invalid
 from kapi.storage.codec import clone
+from kcore.features.gates import Gates
 from kcore.meta.fields import Endpoint
 from kcore.meta.objects import Obj
 
@@ -90,9 +91,9 @@ class _Status(Rules):
 class Part(Rules):
     """A write that changes some fields and ignores the rest of the request."""
 
-    copy: Callable[[Obj, Obj], None]
+    copy: Callable[[Obj, Obj, Gates], None]
     """Copies the writable fields from the requested object to a copy of the stored one."""
-    validate: Callable[[Obj, Obj], Iterable[Invalid]] | None = None
+    validate: Callable[[Obj, Obj, Gates], Iterable[Invalid]] | None = None
     """Validates the new object against the old one, instead of the kind's own validation."""
     counts_generation: bool = True
     """A change of the spec raises `metadata.generation`."""
@@ -106,14 +107,14 @@ class Part(Rules):
         shaped = clone(old)
         if managed := new['metadata'].get('managedFields'):  # an apply has updated them already
             shaped['metadata']['managedFields'] = managed
-        self.copy(new, shaped)
+        self.copy(new, shaped, kind.strategy.gates)
         return shaped
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         normalise(kind, new, old)
         if self.counts_generation:
             metadata.bump_generation(new, old)
-        return self.validate(new, old) if self.validate is not None else ()
+        return self.validate(new, old, kind.strategy.gates) if self.validate is not None else ()
 
 
 WHOLE: Rules = _Whole()

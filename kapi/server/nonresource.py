@@ -16,29 +16,12 @@ from kapi.server.context import Context, Reply
 from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
 from kapi.server.negotiation import JSON, PLAIN, negotiate
-from kcore import KUBERNETES
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.metrics import CONTENT_TYPE, render
 
-GIT_VERSION = f'v{KUBERNETES}'
-_MINOR = KUBERNETES.split('.')[1]
 _ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
-VERSION: Obj = {
-    'major': '1',
-    'minor': _MINOR,
-    'emulationMajor': '1',
-    'emulationMinor': _MINOR,
-    'minCompatibilityMajor': '1',
-    'minCompatibilityMinor': str(int(_MINOR) - 1),
-    'gitVersion': GIT_VERSION,
-    'gitCommit': '0' * 40,  # clients expect hexadecimal digits, and an installed package has no commit
-    'gitTreeState': 'clean',
-    'buildDate': '2025-05-15T00:00:00Z',
-    'goVersion': f'python{platform.python_version()}',
-    'compiler': platform.python_implementation().lower(),
-    'platform': f'{platform.system().lower()}/{_ARCHITECTURE}',
-}
 HEALTH = ('/healthz', '/livez', '/readyz')
 FAR_FUTURE = 'Fri, 31 Dec 2094 23:59:59 GMT'
 
@@ -49,7 +32,7 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     if ctx.raw.method not in {'GET', 'HEAD'}:
         raise MethodNotAllowed if _known(ctx, path) else unknown_path(path)
     if path == '/version':
-        return Reply(orjson.dumps(VERSION, option=orjson.OPT_INDENT_2))
+        return Reply(orjson.dumps(_version(ctx.server.gates), option=orjson.OPT_INDENT_2))
     if path.startswith(HEALTH):
         checks = ctx.server.ready_checks if path.startswith('/readyz') else ctx.server.live_checks
         return await health(path, ctx.info.query, checks)
@@ -73,6 +56,24 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     if path == '/':
         return Reply(orjson.dumps({'paths': _paths(ctx)}))
     raise unknown_path(path)
+
+
+def _version(gates: Gates) -> Obj:
+    return {
+        'major': '1',
+        'minor': str(gates.minor),
+        'emulationMajor': '1',
+        'emulationMinor': str(gates.minor),
+        'minCompatibilityMajor': '1',
+        'minCompatibilityMinor': str(gates.minor - 1),
+        'gitVersion': f'v{gates.version}',
+        'gitCommit': '0' * 40,  # clients expect hexadecimal digits, and an installed package has no commit
+        'gitTreeState': 'clean',
+        'buildDate': '2025-05-15T00:00:00Z',
+        'goVersion': f'python{platform.python_version()}',
+        'compiler': platform.python_implementation().lower(),
+        'platform': f'{platform.system().lower()}/{_ARCHITECTURE}',
+    }
 
 
 def _dump(ctx: Context, what: str) -> Reply:

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from kapi.kinds.core import namespace
 from kapi.kinds.core.pod import pod_ephemeral, pod_resize
+from kapi.registry.strategy import Invalid
 from kapi.registry.write import Part
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, spec_of
 
 
-def _copy_ephemeral(wanted: Obj, pod: Obj) -> None:
+def _copy_ephemeral(wanted: Obj, pod: Obj, _gates: Gates) -> None:
     given = spec_of(wanted).get('ephemeralContainers') or []
     if given or 'ephemeralContainers' in pod['spec']:
         pod['spec']['ephemeralContainers'] = given
 
 
-def _copy_resources(wanted: Obj, pod: Obj) -> None:
+def _copy_resources(wanted: Obj, pod: Obj, _gates: Gates) -> None:
     """Copy the containers' resources into the pod.
 
     Names and extra containers are copied too, so that validation can refuse them.
@@ -32,9 +36,13 @@ def _copy_resources(wanted: Obj, pod: Obj) -> None:
                     container[part] = other[part]
 
 
-def _copy_finalizers(wanted: Obj, namespace: Obj) -> None:
+def _copy_finalizers(wanted: Obj, namespace: Obj, _gates: Gates) -> None:
     namespace['metadata'] = wanted['metadata']
     namespace['spec'] = {'finalizers': list(names)} if (names := spec_of(wanted).get('finalizers')) else {}
+
+
+def _validate_namespace(new: Obj, old: Obj, gates: Gates) -> Iterable[Invalid]:
+    return namespace.KIND.under(gates).strategy.validate(new, old)
 
 
 EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral)
@@ -42,4 +50,4 @@ _RESIZED: Obj = {'*': {'f:resources': {}, 'f:resizePolicy': {}}}
 CONTAINER_RESOURCES = Part(
     _copy_resources, pod_resize, fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED}}
 )
-NAMESPACE_FINALIZERS = Part(_copy_finalizers, namespace.KIND.strategy.validate, counts_generation=False)
+NAMESPACE_FINALIZERS = Part(_copy_finalizers, _validate_namespace, counts_generation=False)

@@ -32,7 +32,6 @@ from kapi.flow.deadlines import Deadlines
 from kapi.flow.fairness import Fairness
 from kapi.flow.stats import FlowCollector
 from kapi.history.service import History
-from kapi.kinds.gates import opened_by
 from kapi.loops import bootstrap, flows, trust
 from kapi.loops.addons import Addons
 from kapi.loops.apiservices import ApiServices
@@ -65,6 +64,7 @@ from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
+from kcore.features.gates import gates_of
 
 
 class ApiServer(Services):
@@ -73,11 +73,13 @@ class ApiServer(Services):
     def __init__(self, config: ApiConfig, env: Env, storage: Storage) -> None:
         self.config = config
         self.env = env
+        self.gates = gates = gates_of(config.kubernetes_version, config.feature_gates)
         self.metrics = Metrics()
-        current = EarlierObjects(storage, (*kinds.KINDS, *kinds.GOVERNING), keep_templates=config.keep_stored_templates)
+        stored = [kind.under(gates) for kind in (*kinds.KINDS, *kinds.GOVERNING)]
+        current = EarlierObjects(storage, stored, keep_templates=config.keep_stored_templates)
         self.cache = Cache(current, env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache, storage)
-        self.catalog = Catalog((*kinds.KINDS, *kinds.GOVERNING, *kinds.VIRTUAL))
+        self.catalog = Catalog((k for k in (*stored, *kinds.VIRTUAL) if not k.gate or gates.is_open(k.gate)), gates)
         self.schemas = Schemas()
         self.rbac = Rbac(self.cache)
         access = config.authorization_webhook_config_file
@@ -96,7 +98,7 @@ class ApiServer(Services):
         needs = plugins.Needs(
             self.cache, env, self.authz, self.rbac, self.tokens, self.catalog.by_kind, self.catalog.find,
             self.catalog.equivalents, self.webhooks,
-            lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0], self.schemas.node, self.catalog,
+            lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0], self.schemas.node, self.catalog, gates,
         )  # fmt: skip
         switches = Switches(
             config.enable_admission_plugins,
@@ -106,7 +108,6 @@ class ApiServer(Services):
         )
         self.admission = plugins.chain(needs, switches)
         self.registry = Registry(self.cache, env, self.admission, self.schemas.node, self.catalog)
-        self.registry.gates = opened_by(config.feature_gates)
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
         self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports)

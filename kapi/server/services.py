@@ -34,6 +34,7 @@ from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.env import Env
+from kcore.features.gates import Gates
 
 Check = Callable[[], Awaitable[str]]
 """A health check. It returns what is wrong, or an empty string."""
@@ -47,6 +48,7 @@ class Services:
 
     config: ApiConfig
     env: Env
+    gates: Gates
 
     # objects
     cache: Cache

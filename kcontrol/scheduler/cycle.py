@@ -118,6 +118,8 @@ class BindingsFirst(Pace):
 class Scheduler:
     def __init__(self, client: Client, env: Env, policy: Policy, metrics: Metrics | None, host: str) -> None:
         self._client, self._env = client, env
+        self.gates = client.release.gates
+        """The cluster's gates. The scheduler restarts when they change."""
         self._metrics = metrics if metrics is not None else Metrics()
         self._work = asyncio.Event()
         self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set)

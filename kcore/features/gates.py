@@ -34,6 +34,9 @@ class Gates:
         """Whether a gate or rule of the table holds. Raises KeyError for a name that the table lacks."""
         return self._states[name]
 
+    def __hash__(self) -> int:
+        return self.minor  # it is the key of caches that each write asks, and a process has few
+
     @property
     def release(self) -> str:
         return f'1.{self.minor}'
@@ -82,3 +85,7 @@ def _setting(text: str, minor: int) -> tuple[str, bool]:
         always = 'off' if state else 'on'
         raise BadSetting(f'--feature-gates: {name} is always {always} when Kubeling serves 1.{minor}')
     return name, state
+
+
+DEFAULT = gates_of()
+"""The gates of a new cluster."""

@@ -35,7 +35,9 @@ class Api(Machine):
 
     def __init__(self, world: World, store: Store, saved: Cache | None) -> None:
         super().__init__(world, 'api', API[0])
-        self.server = ApiServer(world.site.api_config(), self.env, store.connect(self.env))
+        with as_usage():
+            self.server = ApiServer(world.site.api_config(), self.env, store.connect(self.env))
+        world.gates = self.server.gates
         self.agents: Mapping[str, str] = {}
         """The addresses of agents on the real network, by user agent."""
         self.may_work = asyncio.Event()

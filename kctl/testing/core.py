@@ -57,7 +57,7 @@ class Cluster(Access):
         controllers: Sequence[str] = ('*',), start: datetime | None = None, skip_idle: bool = True,
         settings: Mapping[str, Mapping[str, Any]] | None = None, snapshot: Snapshot | None = None,
         patch_time: bool = False, allow_unmatched: Sequence[str] = (),
-        pod_network: Literal['loopback', 'private'] = 'loopback',
+        pod_network: Literal['loopback', 'private'] = 'loopback', kubernetes: str = '',
     ) -> None:  # fmt: skip
         """
         time:       virtual by default, but real with process pods or under `asyncio.run`.
@@ -68,8 +68,12 @@ class Cluster(Access):
         patch_time: let `time.time()` and `datetime.now()` of this process follow the cluster's clock.
         allow_unmatched:  see the method of this name.
         pod_network:  `private` gives pods and Services private addresses, and each node of process pods a network.
+        kubernetes: the release to serve, such as `'1.35'`; by default the newest.
         """
-        shape = Shape(nodes, stores, time, pods, controllers, start, skip_idle, settings or {}, patch_time, pod_network)
+        shape = Shape(
+            nodes, stores, time, pods, controllers, start, skip_idle, settings or {}, patch_time, pod_network,
+            kubernetes,
+        )  # fmt: skip
         if snapshot is not None and shape != Shape():
             raise UsageError('a snapshot brings its own options; only seed and allow_unmatched can be given with it')
         self._shape, self._origin = snapshot.shape if snapshot else shape, snapshot

@@ -12,6 +12,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import key_of
 from kcore.sim import World
@@ -29,7 +30,7 @@ ALLOCATABLE = {'cpu': '4', 'memory': '4Gi', 'pods': '10', 'ephemeral-storage': '
 
 
 class VirtualNode:
-    def __init__(self, root: Path, *, seed: int = 1, **images: Any) -> None:
+    def __init__(self, root: Path, *, seed: int = 1, gates: Gates = DEFAULT, **images: Any) -> None:
         """images: further arguments of `ImageStore`, such as a registry and when it is asked."""
         self.world = World(seed)
         self.env = dataclasses.replace(self.world.host('n').env, disk=InlineDisk())
@@ -66,6 +67,7 @@ class VirtualNode:
             Checkpoints(self.env, root), objects, self.statuses, _fake(event=self._event),
             ImageStore(self.env, root / 'images', **images), ALLOCATABLE, lambda: self.node,
         )  # fmt: skip
+        self.host.release.set(gates)
         self.workers = Workers()
         self.manager = PodManager(
             self.host, informer, self.statuses, mirrors, workers=self.workers, refusal=lambda pod: None

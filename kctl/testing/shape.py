@@ -23,6 +23,7 @@ class Shape:
     settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     patch_time: bool = False
     pod_network: Literal['loopback', 'private'] = 'loopback'
+    kubernetes: str = ''
 
     def __post_init__(self) -> None:
         problems = {

@@ -95,7 +95,8 @@ class Site:
         return self.folder / name
 
     def api_config(self) -> ApiConfig:
-        return self._config(ApiConfig, 'api-1', token_auth_file=self._pki / 'tokens')
+        release = self._shape.kubernetes
+        return self._config(ApiConfig, 'api-1', token_auth_file=self._pki / 'tokens', kubernetes_version=release)
 
     def manager_config(self) -> ControlConfig:
         return self._config(ControlConfig, 'manager-1', controllers=tuple(self._shape.controllers))

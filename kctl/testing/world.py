@@ -20,6 +20,7 @@ from kclient.api import Client, WatchEvent
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env, RealDisk, RealProcesses
 from kcore.env.net import ProtocolFactory, RealNetwork
+from kcore.features.gates import DEFAULT, Gates
 from kcore.network import http
 from kcore.sim.net import SimNetwork, Switch, pool_options
 from kctl.testing.clock import Clock
@@ -42,6 +43,8 @@ class World:
     clock: Clock
     programs: dict[str, Program]
     switch: Switch = field(default_factory=lambda: Switch(random.Random(0)))  # noqa: S311
+    gates: Gates = DEFAULT
+    """The API server's gates, which the components in this process need not ask for."""
 
     def __post_init__(self) -> None:
         self.switch.delay_s = (0.0, 0.0)  # so requests work while the clock is frozen
@@ -57,7 +60,9 @@ class World:
         """A client of the cluster's API. `ledger` is given for the clients of the test itself."""
         config = ClientConfig((f'http://{API[0]}:{API[1]}',), ca_data=self.site.authority, token=token)
         if ledger is None:
-            return _Client(config, env, user_agent=user_agent)
+            own = _Client(config, env, user_agent=user_agent)
+            own.release.set(self.gates)
+            return own
         client = _TestsClient(config, env, user_agent=user_agent)
         client._ledger = ledger
         return client

@@ -180,7 +180,7 @@ class Agent:
         self._drivers, self._images = drivers, images = platform.drivers, platform.images
         self._keeper = keeper = NodeKeeper(
             config, client, env, pool, emit=emit, details=lambda: {'images': images.listed(), **features(drivers)},
-            machine=platform.machine,
+            machine=platform.machine, release=client.release,
         )  # fmt: skip
         self._volumes = VolumeKeeper(config, client, keeper.add_metadata, platform.node_root)
         self._objects = ApiObjects(client)
@@ -217,6 +217,7 @@ class Agent:
             node_network=networks.node if networks else None,
             logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
             log_directory=platform.log_directory, node_root=platform.node_root, csi=self._csi,
+            release=client.release,
         )  # fmt: skip
         self._manager = PodManager(
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from kcore.env import Env
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
 from knode.fleet.container import SANDBOX, Container
@@ -38,6 +39,8 @@ class Site:
     statuses: Statuses
     host_ip: str
     addresses: AddressPool
+    gates: Gates = DEFAULT
+    """The cluster's gates. The simulator restarts when they change."""
 
 
 class Life:

@@ -86,7 +86,9 @@ class Nodes:
         if (node := self._nodes.store.get(name)) is None:
             self._leases.pop(name, None)  # it would belong to a deleted Node
             try:
-                return await self._client.create(NODES, new_node(name, self._config, self._env.clock.wall()))
+                return await self._client.create(
+                    NODES, new_node(name, self._config, self._client.release.gates, self._env.clock.wall())
+                )
             except AlreadyExists:
                 node = await self._client.get(NODES, name)
         patch = settings_patch(node, self._config) if is_simulated(node) else None
@@ -102,7 +104,7 @@ class Nodes:
             if lease.duration_s != LAST_LEASE_S:
                 await self._renew(node, LAST_LEASE_S)
             return
-        patch = status_patch(node, self._config, now)
+        patch = status_patch(node, self._config, self._client.release.gates, now)
         if patch or lease.due <= now.timestamp() or lease.duration_s != self._config.lease_duration_s:
             await self._renew(node, self._config.lease_duration_s)
         if patch:

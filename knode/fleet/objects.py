@@ -6,6 +6,7 @@ from datetime import datetime
 
 from kcore.contracts import localvolumes
 from kcore.contracts.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 from knode.fleet.config import FleetConfig
 from knode.node.status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
@@ -20,11 +21,11 @@ def state_of(node: Obj) -> str:
     return annotations_of(node).get(STATE) or 'Ready'
 
 
-def new_node(name: str, config: FleetConfig, now: datetime) -> Obj:
+def new_node(name: str, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     """Build a complete Node, so that one write registers it and no controller has anything to add."""
     node: Obj = {'metadata': {'name': name, 'labels': _labels(name, config)}}
     spec = {'podCIDR': f'{address(node_number(name), 0)}/24', 'taints': [TAINT] if config.taint else []}
-    return node | {'spec': spec, 'status': _status(node, config, now)}
+    return node | {'spec': spec, 'status': _status(node, config, gates, now)}
 
 
 def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
@@ -39,9 +40,9 @@ def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
     }
 
 
-def status_patch(node: Obj, config: FleetConfig, now: datetime) -> Obj | None:
+def status_patch(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj | None:
     """A strategic merge patch, which keeps the resources and conditions of other writers; None if nothing differs."""
-    wanted = _status(node, config, now)
+    wanted = _status(node, config, gates, now)
     return None if _facts(wanted) <= _facts(status_of(node)) else {'status': wanted}
 
 
@@ -65,12 +66,12 @@ def _labels(name: str, config: FleetConfig) -> dict[str, str]:
     return labels(name, _machine(name, config), own)
 
 
-def _status(node: Obj, config: FleetConfig, now: datetime) -> Obj:
+def _status(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     name, state = name_of(node), state_of(node)
     problem = f'the annotation {STATE} is NotReady' if state == 'NotReady' else ''
     if state not in STATES:
         problem = f'the annotation {STATE} must be one of {", ".join(STATES)}, not {state[:63]!r}'
-    status = node_status(_machine(name, config), address(node_number(name), 1), 0)
+    status = node_status(_machine(name, config), address(node_number(name), 1), 0, gates)
     return status | {
         'allocatable': status['allocatable'] | extended(status_of(node).get('capacity')),
         'conditions': conditions({state}, problem, status_of(node).get('conditions') or [], now),

@@ -8,6 +8,7 @@ from __future__ import annotations
 from kclient.informer import Informer
 from kcore.contracts.simulation import address, is_simulated, node_number
 from kcore.env import Env
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, deleting, is_pod_finished, name_of, status_of, uid_of
 from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, state_of
@@ -19,9 +20,9 @@ BY_NODE = 'node'
 
 
 class _Node:
-    def __init__(self, obj: Obj, env: Env, statuses: Statuses) -> None:
+    def __init__(self, obj: Obj, env: Env, statuses: Statuses, gates: Gates) -> None:
         self.obj, number = obj, node_number(name_of(obj))
-        self._site = Site(env, statuses, address(number, 1), AddressPool())
+        self._site = Site(env, statuses, address(number, 1), AddressPool(), gates)
         self._site.addresses.set_cidr(f'{address(number, 0)}/24')
         self._lives: dict[str, Life] = {}
 
@@ -58,8 +59,8 @@ def _was_admitted(pod: Obj) -> bool:
 
 
 class Pods:
-    def __init__(self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses) -> None:
-        self._env, self._statuses, self._pods = env, statuses, pods.store
+    def __init__(self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses, gates: Gates) -> None:
+        self._env, self._statuses, self._pods, self._gates = env, statuses, pods.store, gates
         self._nodes: dict[str, _Node] = {}
         pods.store.add_indexer(BY_NODE, lambda pod: (pod['spec']['nodeName'],))
         pods.on_change(self._on_pod)
@@ -77,7 +78,7 @@ class Pods:
         elif name in self._nodes:
             self._nodes[name].obj = new
         else:
-            node = self._nodes[name] = _Node(new, self._env, self._statuses)
+            node = self._nodes[name] = _Node(new, self._env, self._statuses, self._gates)
             for pod in sorted(self._pods.by_index(BY_NODE, name), key=_was_admitted, reverse=True):
                 node.put(pod)
 

@@ -36,5 +36,5 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
         informers.start(group)
         await informers.synced()
         start_essential(group, 'pod statuses', statuses.run())
-        with contextlib.closing(Pods(client.env, nodes, pods, statuses)):
+        with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates)):
             await Nodes(config, client, nodes).run(ready)

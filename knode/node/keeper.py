@@ -18,6 +18,7 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, Conflict, NotFound
 from kclient.events import EventType
 from kclient.informer import Informer
+from kclient.release import Release
 from kcore import routine
 from kcore.backoff import Backoff
 from kcore.contracts.machines import taint_of
@@ -55,7 +56,7 @@ class NodeKeeper:
     def __init__(
         self, config: NodeConfig, client: Client, env: Env, pool: AddressPool, *,
         emit: Callable[[EventType, str, str], None], details: Callable[[], dict[str, Any]],
-        machine: Machine | None = None,
+        machine: Machine | None = None, release: Release | None = None,
     ) -> None:  # fmt: skip
         """emit: emits an event about the node.
 
@@ -63,6 +64,7 @@ class NodeKeeper:
         """
         self._config, self._client, self._env, self._pool = config, client, env, pool
         self._emit, self._details, self._machine = emit, details, machine or describe(config, env)
+        self._release = release or Release()
         self.address = config.listen.rpartition(':')[0]
         self.port = 0
         self.annotations: dict[str, str | None] = {'volumes.kubernetes.io/controller-managed-attach-detach': 'true'}
@@ -80,6 +82,7 @@ class NodeKeeper:
         self._closing = False
         self._reported = asyncio.Event()
         self._changed = asyncio.Event()
+        self._release.on_change(self._changed.set)
         self._node: Obj | None = None
         self._sent: dict[str, Any] | None = None
         self._sent_at = float('-inf')
@@ -215,7 +218,7 @@ class NodeKeeper:
     def _status(self, before: Obj) -> dict[str, Any]:
         """The node's new status, given the API's. Extended resources stay allocatable while its capacity lists them."""
         own = self._pool.node if self._pool.private else None
-        status = node_status(self._machine, self.address, self.port, own) | self._details()
+        status = node_status(self._machine, self.address, self.port, self._release.gates, own) | self._details()
         status['allocatable'] |= dict.fromkeys(extended(before.get('allocatable'))) | extended(before.get('capacity'))
         ready = self._pool.trouble and f'container runtime network not ready: {self._pool.trouble}'
         if self._closing:

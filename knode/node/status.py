@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from kcore import KUBERNETES, __version__
+from kcore import __version__
+from kcore.features.gates import Gates
 from kcore.meta.times import format_time
 
-VERSION = f'v{KUBERNETES}-kubeling.{__version__}'
 RUNTIME_VERSION = f'process://{__version__}'
 SIMULATED_DISK_BYTES = 100 << 30
 PRESSURES: Mapping[str, tuple[tuple[str, str], tuple[str, str]]] = {
@@ -86,7 +86,7 @@ def extended(listed: Mapping[str, str] | None) -> dict[str, str]:
     return {name: amount for name, amount in (listed or {}).items() if is_extended(name)}
 
 
-def node_status(machine: Machine, address: str, port: int, own: str | None = None) -> dict[str, Any]:
+def node_status(machine: Machine, address: str, port: int, gates: Gates, own: str | None = None) -> dict[str, Any]:
     """The status fields that describe the machine and the agent's address.
 
     own: the address of the node's own network; empty while it is unknown, and None if the node has no such network.
@@ -104,7 +104,7 @@ def node_status(machine: Machine, address: str, port: int, own: str | None = Non
             'containerRuntimeVersion': RUNTIME_VERSION,
             'kernelVersion': machine.kernel,
             'kubeProxyVersion': '',
-            'kubeletVersion': VERSION,
+            'kubeletVersion': f'v{gates.version}-kubeling.{__version__}',
             'machineID': machine.machine_id,
             'operatingSystem': machine.operating_system,
             'osImage': machine.os_image,

@@ -8,8 +8,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from kclient.events import EventRecorder
+from kclient.release import Release
 from kcore.contracts.programs import MachinePrograms
 from kcore.env import Env
+from kcore.features.gates import Gates
 from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
 from kcore.meta.objects import Obj
 from kcore.turns import Turns
@@ -107,6 +109,12 @@ class Host:
     """What host paths are resolved in, in the private mode."""
     csi: CsiVolumes | None = None
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
+    release: Release = field(default_factory=Release)
+
+    @property
+    def gates(self) -> Gates:
+        """The cluster's gates. They change under a running agent when the cluster moves to another release."""
+        return self.release.gates
 
     async def driver_for(self, pod: Obj) -> RuntimeDriver:
         """The driver that the pod's RuntimeClass names as its handler.

@@ -88,24 +88,26 @@ class Api:
             yield event
 
 
-_DEFAULT_ROLES: list[Versioned] = []
+_DEFAULT_ROLES: dict[tuple[str, ...], list[Versioned]] = {}
 
 
 async def _with_default_roles(config: ApiConfig, env: Env) -> Storage:
     """A new store with the roles and bindings that one real start wrote. Copying them saves each test 50 ms."""
-    if not _DEFAULT_ROLES:
+    release = (config.kubernetes_version, *config.feature_gates)
+    if release not in _DEFAULT_ROLES:
         plain = ApiConfig(
-            listen=config.listen, tls_cert=config.tls_cert, tls_key=config.tls_key, client_ca=config.client_ca
-        )
+            listen=config.listen, tls_cert=config.tls_cert, tls_key=config.tls_key, client_ca=config.client_ca,
+            kubernetes_version=config.kubernetes_version, feature_gates=config.feature_gates,
+        )  # fmt: skip
         first = ApiServer(plain, Env.real(seed=2), open_storage('memory://', env))  # its seed gives other uids
         await first.cache.start()
         follower = tasks.start_detached('cache', first.cache.run())
         await first.bootstrap()
-        _DEFAULT_ROLES[:] = (await first.cache.storage.list('/registry/rbac.authorization.k8s.io/')).items
+        _DEFAULT_ROLES[release] = (await first.cache.storage.list('/registry/rbac.authorization.k8s.io/')).items
         await tasks.stop(follower)
         await first.close()
     storage = open_storage('memory://', env)
-    for item in _DEFAULT_ROLES:
+    for item in _DEFAULT_ROLES[release]:
         await storage.create(item.key, item.value)
     return storage
 

@@ -103,24 +103,26 @@ class Plane:
 
 
 @asynccontextmanager
-async def bare_cluster(seed: int = 1, *, addons: bool = False) -> AsyncIterator[Cluster]:
+async def bare_cluster(seed: int = 1, *, addons: bool = False, kubernetes: str = '') -> AsyncIterator[Cluster]:
     """An API server alone. An error in a callback fails the block, too."""
     errors: list[dict] = []
     loop = asyncio.get_running_loop()
     loop.shuffled.add('')
     loop.set_exception_handler(lambda _, context: errors.append(context))
     settings = {'api': {'addons': addons}, 'manager': {'scheduler': False}}
-    cluster = Cluster(nodes=0, controllers=(), seed=seed, settings=settings)
+    cluster = Cluster(nodes=0, controllers=(), seed=seed, settings=settings, kubernetes=kubernetes)
     cluster._boots = addons  # tests replace the add-ons, so no template may keep them
     async with cluster:
         yield cluster
     assert not [context for context in errors if 'handle' in context]
 
 
-def run_virtually(scenario: Callable[[Plane], Awaitable[None]], seed: int = 1, *, addons: bool = False) -> None:
+def run_virtually(
+    scenario: Callable[[Plane], Awaitable[None]], seed: int = 1, *, addons: bool = False, kubernetes: str = ''
+) -> None:
     async def main() -> None:
         async with (
-            bare_cluster(seed, addons=addons) as cluster,
+            bare_cluster(seed, addons=addons, kubernetes=kubernetes) as cluster,
             asyncio.TaskGroup() as group,
             aclosing(Plane(cluster, group)) as plane,
         ):

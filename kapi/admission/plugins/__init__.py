@@ -46,6 +46,7 @@ from kapi.authz.union import Union
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
 from kcore.env import Env
+from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.schema import Node
 
@@ -69,6 +70,7 @@ class Needs:
     node: Callable[[Resource], Node]
     """The structural schema of a type, by which apply configurations of policies merge."""
     kinds: Iterable[Kind]
+    gates: Gates
 
 
 def chain(needs: Needs, switches: Switches) -> Chain:

@@ -6,7 +6,6 @@ from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
-from kapi.kinds.gates import is_open
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
 from kapi.kinds.resources import check_amount, check_resource_name
 from kapi.kinds.rules import check_reference
@@ -45,7 +44,7 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        spec['minReplicas'].at_least(0 if is_open('HPAScaleToZero') else 1)
+        spec['minReplicas'].at_least(0 if self.gates.is_open('HPAScaleToZero') else 1)
         spec['maxReplicas'].positive('must be greater than 0')
         most = spec['maxReplicas'].holding(spec['maxReplicas'].number)
         most.at_least(spec['minReplicas'].number, 'must be greater than or equal to `minReplicas`')

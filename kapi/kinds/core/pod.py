@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from kapi.kinds.base import BuiltinStrategy, fill_empty
 from kapi.kinds.core.pod_columns import POD_COLUMNS, row_conditions
@@ -27,6 +27,7 @@ from kapi.kinds.rules import warn_ip
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.contracts import simulation
+from kcore.features.gates import Gates
 from kcore.meta import gvk
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, spec_of, status_of
 
@@ -66,9 +67,9 @@ class PodStrategy(BuiltinStrategy):
         elif addresses:
             status['podIP'] = addresses[0]
 
-    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
-        super().adapt(new, old, gates)
-        return [*match_apparmor(new)] if old is None else _address_warnings(new, old)
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
+        super().adapt(new, old)
+        return [*match_apparmor(new)] if old is None else _address_warnings(new, old, self.gates)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
@@ -134,9 +135,9 @@ class PodStrategy(BuiltinStrategy):
         return 1 if wanted < 0 else wanted
 
 
-def _address_warnings(new: Obj, old: Obj) -> list[str]:
+def _address_warnings(new: Obj, old: Obj, gates: Gates) -> list[str]:
     """Warnings about the pod's IP addresses, the only ones that a write through /status gets."""
-    root, before = Root(new), status_of(old)
+    root, before = Root(new, gates=gates), status_of(old)
     for key in ('podIPs', 'hostIPs'):
         if status_of(new).get(key) != before.get(key):
             for address in root['status'][key]:
@@ -152,14 +153,16 @@ def _annotations(pod: Field) -> None:
 STRATEGY = PodStrategy()
 
 
-def pod_resize(new: Obj, old: Obj) -> list[Invalid]:
+def pod_resize(new: Obj, old: Obj, gates: Gates) -> list[Invalid]:
     """Validate a write through `pods/resize`."""
-    return [*STRATEGY.new_errors(new, old, STRATEGY.check), *STRATEGY.errors(new, old, check_resize)]
+    strategy = STRATEGY.under(gates)
+    return [*strategy.new_errors(new, old, strategy.check), *strategy.errors(new, old, check_resize)]
 
 
-def pod_ephemeral(new: Obj, old: Obj) -> list[Invalid]:
+def pod_ephemeral(new: Obj, old: Obj, gates: Gates) -> list[Invalid]:
     """Validate a write through `pods/ephemeralcontainers`."""
-    return [*STRATEGY.new_errors(new, old, STRATEGY.check), *STRATEGY.errors(new, old, check_ephemeral_update)]
+    strategy = STRATEGY.under(gates)
+    return [*strategy.new_errors(new, old, strategy.check), *strategy.errors(new, old, check_ephemeral_update)]
 
 
 KIND = Kind(

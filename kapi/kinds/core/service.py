@@ -92,7 +92,7 @@ class ServiceStrategy(PlainStrategy):
         check_service_status(status)
 
     def status_warnings(self, new: Obj) -> list[str]:
-        return balancer_warnings(new)
+        return balancer_warnings(new, self.gates)
 
     def warn(self, obj: Field) -> None:
         warn_service(obj)

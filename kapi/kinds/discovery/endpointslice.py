@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from datetime import datetime
 
 from kapi.kinds import formats
@@ -29,10 +28,10 @@ class EndpointSliceStrategy(BuiltinStrategy):
         for port in obj.get('ports') or ():
             put_defaults(port, name='', protocol='TCP')
 
-    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         if old is not None and new.get('endpoints') != old.get('endpoints'):  # also if the change is dropped next
             new['metadata']['generation'] = old['metadata'].get('generation', 0) + 1
-        return super().adapt(new, old, gates)
+        return super().adapt(new, old)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         for endpoint in new.get('endpoints') or ():

@@ -46,7 +46,7 @@ class IngressStrategy(BuiltinStrategy):
         check_balancer_addresses(status)
 
     def status_warnings(self, new: Obj) -> list[str]:
-        return balancer_warnings(new)
+        return balancer_warnings(new, self.gates)
 
     def warn(self, obj: Field) -> None:
         if obj.old is None and _CLASS_ANNOTATION in annotations_of(obj.value) and 'ingressClassName' not in obj['spec']:

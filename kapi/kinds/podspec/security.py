@@ -6,7 +6,6 @@ import re
 
 from kapi.kinds import formats
 from kapi.kinds.field import INT32_MAX, Field, unique
-from kapi.kinds.gates import is_open
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
 from kcore.meta import names
 
@@ -50,7 +49,8 @@ def check_pod_security(spec: Field) -> None:
         _sysctls(context['sysctls'], spec)
         context['fsGroupChangePolicy'].one_of('Always', 'OnRootMismatch')
         context['supplementalGroupsPolicy'].one_of('Merge', 'Strict')
-        context['seLinuxChangePolicy'].one_of(*(('MountOption',) if is_open('SELinuxMount') else ()), 'Recursive')
+        if policy := context.present('seLinuxChangePolicy'):
+            policy[0].one_of(*(('MountOption',) if spec.gates.is_open('SELinuxMount') else ()), 'Recursive')
     if spec.get('shareProcessNamespace') and spec.get('hostPID'):
         shared = spec['securityContext']['shareProcessNamespace'].holding(True)
         shared.invalid('ShareProcessNamespace and HostPID cannot both be enabled')

@@ -83,7 +83,7 @@ class RoleBindingStrategy(PlainStrategy):
 
 
 def _parses(selector: Field) -> bool:
-    alone = Root(selector.value)
+    alone = Root(selector.value, gates=selector.gates)
     check_selector(alone)
     return not alone.errors
 

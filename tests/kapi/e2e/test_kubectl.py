@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from kcore.features.gates import DEFAULT
 from tests.hush import hushed
 from tests.support.kubectl import KUBECTLS
 
@@ -103,7 +104,7 @@ def test_kubectl_discovers_and_explains_resources(kubectl: Callable[..., str]) -
     assert 'deployments' in kubectl('api-resources')
     assert 'apps/v1' in kubectl('api-versions')
     assert 'containers' in kubectl('explain', 'pod.spec')
-    assert 'v1.33' in kubectl('version')
+    assert f'Server Version: v{DEFAULT.version}' in kubectl('version')
 
 
 def test_kubectl_reports_mistakes_in_its_usual_words(kubectl: Callable[..., str]) -> None:

@@ -8,9 +8,11 @@ import pytest
 from kapi.kinds.core.pod import KIND, pod_ephemeral, pod_resize
 from kapi.kinds.core.pod_qos import qos_class
 from kapi.kinds.podspec.defaults import pull_policy
+from kcore.features.gates import gates_of
 
 NOW = datetime(2026, 1, 1, 0, 10, tzinfo=UTC)
-STRATEGY = KIND.strategy
+GATES = gates_of('1.33')
+STRATEGY = KIND.strategy.under(GATES)
 
 
 def pod(*containers, **spec):
@@ -354,20 +356,20 @@ TO_COMPUTE = ('spec', 'Forbidden: only cpu and memory resources are mutable')
 )  # fmt: skip
 def test_a_resize_changes_cpu_and_memory_within_the_class_of_service(change, found):
     old = pod(sized())
-    assert {(i.field, i.message) for i in pod_resize(change, old)} == found
+    assert {(i.field, i.message) for i in pod_resize(change, old, GATES)} == found
 
 
 def test_a_resize_cannot_remove_a_request():
     old, new = (
         pod({**sized(), 'resources': {'requests': wants}}) for wants in ({'cpu': '1', 'memory': '1Mi'}, {'cpu': '1'})
     )
-    [refusal] = pod_resize(new, old)
+    [refusal] = pod_resize(new, old, GATES)
     assert (refusal.field, refusal.message) == (f'{PLAIN}.requests', 'Forbidden: resource requests cannot be removed')
 
 
 def test_memory_can_be_lowered_if_the_resize_policy_restarts_the_container():
     old, new = pod(sized(**RESTARTS)), pod(sized(limits={'memory': '96Mi'}, **RESTARTS))
-    assert not list(pod_resize(new, old))
+    assert not list(pod_resize(new, old, GATES))
 
 
 def test_sidecars_are_resized_and_other_init_containers_are_not():
@@ -375,8 +377,8 @@ def test_sidecars_are_resized_and_other_init_containers_are_not():
         return pod(sized(), initContainers=[sized(cpu, name='i', **more)])
 
     sidecar = {'restartPolicy': 'Always'}
-    assert not list(pod_resize(with_init('200m', **sidecar), with_init('100m', **sidecar)))
-    [refusal] = pod_resize(with_init('200m'), with_init('100m'))
+    assert not list(pod_resize(with_init('200m', **sidecar), with_init('100m', **sidecar), GATES))
+    [refusal] = pod_resize(with_init('200m'), with_init('100m'), GATES)
     assert refusal.message == 'Forbidden: resources for non-sidecar init containers are immutable'
 
 
@@ -387,7 +389,7 @@ def test_static_pods_are_neither_resized_nor_debugged():
         (pod_resize, 'Forbidden: static pods cannot be resized'),
         (pod_ephemeral, 'Forbidden: static pods do not support ephemeral containers'),
     ):
-        [refusal] = part(mirror, mirror)
+        [refusal] = part(mirror, mirror, GATES)
         assert refusal.message == message
 
 
@@ -396,7 +398,7 @@ def test_ephemeral_containers_can_be_added_but_not_changed():
         return pod(ephemeralContainers=[{'name': n, 'image': image} for n in names])
 
     def refused(new, old):
-        return {i.message for i in pod_ephemeral(new, old)}
+        return {i.message for i in pod_ephemeral(new, old, GATES)}
 
     assert not refused(debugged('d', 'e'), debugged('d'))
     assert refused(debugged('e'), debugged('d')) == {'Forbidden: existing ephemeral containers "d" may not be removed'}

@@ -16,6 +16,7 @@ import yaml
 from kapi.kinds import GOVERNING, KINDS
 from kapi.schemas import schema_for
 from kapi.schemas.decode import conform
+from kcore.features.gates import gates_of
 
 TABLES = Path(__file__).parent / 'upstream'
 VALID = yaml.load((TABLES / 'valid.yaml').read_text(), yaml.CSafeLoader)
@@ -31,7 +32,7 @@ class Row:
 
     @property
     def strategy(self):
-        return STORED[self.plural].strategy
+        return STORED[self.plural].under(gates_of('1.33')).strategy
 
     def patched(self, obj, patch):
         """`obj` with the patch, as the server decodes it. A field that the schema lacks fails the test."""

@@ -83,7 +83,7 @@ def test_defaults_and_prepare_keep_a_pod_in_its_normal_form():
         assert schema.sift(obj)
         if b'"containerPort":0' not in orjson.dumps(obj):  # validation refuses it
             pod.STRATEGY.default(obj)
-            pod.STRATEGY.adapt(obj, None, frozenset())
+            pod.STRATEGY.adapt(obj, None)
             pod.STRATEGY.prepare(obj, None)
             assert schema.sift(again := clone(obj))
             assert again == obj

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kclient.errors import Conflict, Invalid, from_status
+from kcore.features.gates import DEFAULT
 from kcore.meta.fieldsets import decode, show
 from kcore.meta.objects import Obj
 from tests.hush import MARK, forms, hushed
@@ -127,7 +128,7 @@ async def test_discovery_and_version_have_upstreams_values(api: Any) -> None:
     resources = {r['name']: r for r in (await api.get('/apis/apps/v1')).json['resources']}
     assert resources['deployments']['storageVersionHash'] == '8aSe+NMegvE='
     version = (await api.get('/version')).json
-    assert (version['emulationMinor'], version['minCompatibilityMinor']) == ('33', '32')
+    assert (version['emulationMinor'], version['minCompatibilityMinor']) == (str(DEFAULT.minor), str(DEFAULT.minor - 1))
     assert version['platform'].partition('/')[2] in {'amd64', 'arm64'}
     assert len(bytes.fromhex(version['gitCommit'])) == 20
 

@@ -7,6 +7,8 @@ from typing import Any
 import orjson
 import pytest
 
+from kcore.features.gates import DEFAULT
+
 CM = '/api/v1/namespaces/default/configmaps'
 AGGREGATED = 'application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList,application/json'
 
@@ -22,7 +24,7 @@ async def test_a_trailing_slash_makes_no_difference(api: Any, path: str) -> None
 
 async def test_the_version_is_made_of_plain_numbers(api: Any) -> None:
     version = (await api.get('/version')).json
-    assert (version['major'], version['minor']) == ('1', '33')
+    assert (version['major'], version['minor']) == ('1', str(DEFAULT.minor))
 
 
 async def test_legacy_discovery_names_the_group_of_subresources_from_other_groups(api: Any) -> None:

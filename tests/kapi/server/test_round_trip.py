@@ -12,7 +12,6 @@ import pytest
 
 from kapi.admission.chain import Chain
 from kapi.kinds import GOVERNING, KINDS
-from kapi.kinds.gates import GATES
 from kapi.schemas import protoencode, schema_for
 from kcore.meta.schema import Node
 
@@ -63,7 +62,7 @@ def unchecked(api, world, monkeypatch):
         monkeypatch.setattr(kind.strategy, 'validate_status', lambda *_: ())
     world.server.registry.admission = Chain([])
     world.server.registry.hooks.clear()
-    world.server.registry.gates = frozenset(GATES)
+    monkeypatch.setattr('kapi.kinds.base.drop_gated', lambda *_: None)
     return api
 
 
