@@ -13,7 +13,7 @@ from aiohttp import web
 
 from kapi.config import ApiConfig
 from kapi.loops import endpoints
-from kapi.schemas.builtin import RELEASE, definitions
+from kapi.schemas.builtin import definitions
 from kapi.server.connection import HEAD_BYTES_MAX
 from kapi.server.listener import Door, Listener
 from kapi.server.service import ApiServer
@@ -23,6 +23,7 @@ from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.config import split_address
 from kcore.env import Env
+from kcore.features.gates import Gates, gates_of
 from kcore.network.tls import Identity
 from kcore.process import Ready
 
@@ -50,7 +51,7 @@ def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
 async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises OSError when the address is taken or a certificate cannot be read."""
     tls = tls_context(config, env)
-    _load_schemas()
+    _load_schemas(gates_of(config.kubernetes_version))
     try:
         driver = open_storage(config.storage, env)
     except ValueError as e:
@@ -71,12 +72,13 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
         await server.close()
 
 
-def _load_schemas() -> None:
+def _load_schemas(gates: Gates) -> None:
     """Load the schemas at the start. Without them the server would report ready and then fail every write."""
     try:
-        definitions()
+        definitions(gates)
     except (OSError, EOFError, ValueError, zlib.error) as e:
-        raise tasks.BadSetting(f'cannot read the schemas of Kubernetes {RELEASE}; reinstall Kubeling: {e}') from e
+        why = f'cannot read the schemas of Kubernetes {gates.release}; reinstall Kubeling: {e}'
+        raise tasks.BadSetting(why) from e
 
 
 async def _start_cache(server: ApiServer) -> None:

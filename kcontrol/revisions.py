@@ -34,7 +34,7 @@ DEFAULT_LIMIT = 10
 
 def data_of(owner: Obj) -> Obj:
     """What a revision of `owner` as it is now holds. kubectl compares its bytes with those that Go would write."""
-    data = {'spec': {'template': {**_dated(owner['spec']['template']), '$patch': 'replace'}}}
+    data = {'spec': {'template': {**owner['spec']['template'], '$patch': 'replace'}}}
     in_order: Obj = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
     return in_order
 
@@ -44,9 +44,9 @@ def _dated(template: Obj) -> Obj:
 
 
 def holds(revision: Obj, data: Obj) -> bool:
-    """Whether the revision holds `data`. Revisions of earlier releases lack the template's `creationTimestamp`."""
+    """Whether the revision holds `data`. Only Kubernetes 1.33 writes a template's empty `creationTimestamp`."""
     template = get_path(revision, 'data.spec.template')
-    return isinstance(template, dict) and _dated(template) == data['spec']['template']
+    return isinstance(template, dict) and _dated(template) == _dated(data['spec']['template'])
 
 
 def restored(owner: Obj, revision: Obj) -> Obj:

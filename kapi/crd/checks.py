@@ -20,7 +20,9 @@ from kapi.crd.structure import FIELD, ITEM, ROOT, alternatives, check_structure
 from kapi.crd.values import MISSING, Judge
 from kapi.registry.broken import forbidden, invalid
 from kapi.registry.strategy import Invalid
+from kapi.schemas.builtin import definitions
 from kapi.schemas.structural import EMBEDDED, LIST_TYPE, PRESERVE, TYPE_META, Props, unknown
+from kcore.features.gates import DEFAULT, Gates
 
 SCHEMA_DEPTH_MAX = 100
 """Nesting of a schema; deeper ones are refused."""
@@ -47,7 +49,9 @@ class _Context:
     in_alternative: bool = False
 
 
-def check_schema(props: Props, at: str, *, has_status: bool = False, stored: Container[str] = ()) -> list[Invalid]:
+def check_schema(
+    props: Props, at: str, *, has_status: bool = False, stored: Container[str] = (), gates: Gates = DEFAULT
+) -> list[Invalid]:
     """All errors of one version's schema. `stored` are the expressions that the definition had before an update."""
     walk = _Walk()
     walk.visit(props, at, ROOT, _Context(), None, depth=0)
@@ -58,7 +62,7 @@ def check_schema(props: Props, at: str, *, has_status: bool = False, stored: Con
         return sorted(walk.structure, key=lambda e: (e.field, e.message)) + errors
     rules = Compilation(stored)
     compiled = [error for place in walk.ruled for error in rules.check(place)]
-    if defaults := [error for place in walk.defaults for error in _default(*place, rules)]:
+    if defaults := [error for place in walk.defaults for error in _default(*place, rules, gates)]:
         return defaults + errors
     return [*errors, *compiled, *rules.total(at)]
 
@@ -147,11 +151,11 @@ def _times(above: int | None, most: int | None) -> int | None:
     return None if above is None or most is None else min(above * max(most, 0), ENDLESS)
 
 
-def _default(props: Props, at: str, in_metadata: bool, rules: Compilation) -> Iterator[Invalid]:
-    value = props['default']
-    if not in_metadata and any(unknown(props, value, '')):
+def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates: Gates) -> Iterator[Invalid]:
+    value, meta = props['default'], definitions(gates).object_meta
+    if not in_metadata and any(unknown(meta, props, value, '')):
         yield invalid(at, value, 'must not have unknown fields')
-    if found := list(check_embedded(props, value, MISSING, at)) or Judge(at).errors(props, value):
+    if found := list(check_embedded(meta, props, value, MISSING, at)) or Judge(at).errors(props, value):
         yield from found
     elif failure := rules.failures.get(at.removesuffix('.default')):
         yield invalid(at, props.get('type', ''), f'rule compile error: {failure}')

@@ -12,6 +12,7 @@ from kapi.crd.strategy import CustomStrategy
 from kapi.registry.catalog import version_rank
 from kapi.registry.kind import STANDARD_VERBS, Kind, Scale, Status
 from kapi.schemas.structural import PRESERVE, Props, Structural
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path
 
@@ -33,12 +34,14 @@ class Version:
     storage: bool
 
 
-def build(crd: Obj, converter: Converter) -> tuple[Version, ...]:
+def build(crd: Obj, converter: Converter, gates: Gates = DEFAULT) -> tuple[Version, ...]:
     """The versions of an accepted definition. Raises RuleError when a rule cannot be compiled any more."""
     spec = crd['spec']
     group, names = spec['group'], spec['names']
     schemas: Mapping[str, Structural] = {
-        f'{group}/{v["name"]}': Structural(get_path(v, 'schema.openAPIV3Schema') or ANYTHING, v['name'], names['kind'])
+        f'{group}/{v["name"]}': Structural(
+            get_path(v, 'schema.openAPIV3Schema') or ANYTHING, v['name'], names['kind'], gates
+        )
         for v in spec['versions']
     }
     storage = next(v['name'] for v in spec['versions'] if v['storage'])

@@ -13,25 +13,26 @@ from kapi.crd.values import MISSING, places
 from kapi.registry.broken import complaints, invalid, required
 from kapi.registry.metadata import validate_embedded
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import EMBEDDED, TYPE_META, Props, object_meta
+from kapi.schemas.schema import Schema
+from kapi.schemas.structural import EMBEDDED, TYPE_META, Props
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
 
-def check_embedded(props: Props, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
+def check_embedded(meta: Schema, props: Props, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
     """The errors of embedded resources.
 
     Those that the stored object has too are tolerated, because earlier releases did not check for them.
     """
-    found = list(_errors(props, new, at))
-    stored = set(_errors(props, old, at)) if found and old is not MISSING else ()
+    found = list(_errors(meta, props, new, at))
+    stored = set(_errors(meta, props, old, at)) if found and old is not MISSING else ()
     return (error for error in found if error not in stored)
 
 
-def _errors(props: Props, obj: Any, at: str) -> Iterator[Invalid]:
+def _errors(meta: Schema, props: Props, obj: Any, at: str) -> Iterator[Invalid]:
     for below, value, where in places(props, obj, at):
         if where and below.get(EMBEDDED) and isinstance(value, dict):
-            yield from (replace(error, field=f'{where}.{error.field}') for error in _resource(value))
+            yield from (replace(error, field=f'{where}.{error.field}') for error in _resource(meta, value))
 
 
 def kind_complaints(kind: str) -> names.Complaints:
@@ -39,7 +40,7 @@ def kind_complaints(kind: str) -> names.Complaints:
     return (f'may have mixed case, but should otherwise match: {",".join(found)}',) if found else ()
 
 
-def _resource(obj: Obj) -> Iterator[Invalid]:
+def _resource(meta: Schema, obj: Obj) -> Iterator[Invalid]:
     for key in TYPE_META[:2]:
         text = obj.get(key)
         if key not in obj:
@@ -53,7 +54,7 @@ def _resource(obj: Obj) -> Iterator[Invalid]:
         elif text.count('/') > 1:
             yield invalid(key, text, f'unexpected GroupVersion string: {text}')
     if obj.get('metadata') is not None:
-        if why := object_meta().inspect(obj['metadata']).type_error:
+        if why := meta.inspect(obj['metadata']).type_error:
             yield invalid('metadata', obj['metadata'], why)
         else:
             yield from validate_embedded(obj['metadata'])

@@ -8,8 +8,9 @@ from __future__ import annotations
 from typing import Any
 
 from kapi.registry.kind import Kind
+from kapi.schemas.builtin import OBJECT_META
 from kapi.schemas.openapi import META, reference
-from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, OBJECT_META, Props
+from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
 from kcore.meta.gvk import Resource
 
 Json = dict[str, Any]

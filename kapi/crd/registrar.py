@@ -88,7 +88,7 @@ class Registrar:
             known.rv = entry.rv
             return
         try:
-            versions = build(crd, self._converter(crd))
+            versions = build(crd, self._converter(crd), self._catalog.gates)
         except RuleError as e:
             log.warning('a definition cannot be served', crd=meta['name'], err=str(e))
             versions = ()

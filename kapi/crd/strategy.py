@@ -81,7 +81,7 @@ class CustomStrategy(Strategy):
         broken += self._values.validate(new, before)
         broken += self._scaled(new, 'specReplicasPath', 'statusReplicasPath', 'labelSelectorPath')
         if self._embeds:
-            broken += check_embedded(self._schema.props, new, before)
+            broken += check_embedded(self._schema.meta, self._schema.props, new, before)
         return self._with_rules(broken, new, before)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:

@@ -6,6 +6,9 @@ form, except that a workload's pod template keeps its stored bytes until it real
 That exception is for an upgrade of several machines, where API servers of both releases answer the same controller.
 It would start a rollout if it saw a Deployment in one form and its ReplicaSet in the other. So with `keep_templates`,
 readers also get such a template as it is stored; only a write sees its normal form.
+
+What was stored under Kubernetes 1.33 has `"creationTimestamp":null` in its templates. A later release reads it
+without, or else its next write would seem to change the spec.
 """
 
 from __future__ import annotations
@@ -20,8 +23,9 @@ import orjson
 import structlog
 
 from kapi.registry.kind import Kind
-from kapi.schemas.builtin import find
+from kapi.schemas.builtin import OMITTED_TIMESTAMP, find
 from kapi.schemas.normal import INT_RANGES
+from kapi.schemas.schema import Schema
 from kapi.schemas.structural import PRESERVE, children
 from kapi.storage.base import Batch, Change, Check, Event, Page, Storage, Versioned
 from kapi.storage.codec import encode
@@ -32,6 +36,8 @@ from kcore.meta.times import format_micro, parse_time
 log = structlog.get_logger('kapi.registry')
 
 _EARLIER = re.compile(rb'\{"apiVersion":"([^"]+)","kind":"(\w+)"')
+_CURRENT = re.compile(rb'\{"kind":"(\w+)","apiVersion":"([^"]+)"')
+_UNDATED = b'"creationTimestamp":null'
 _WORKLOADS = frozenset({b'ControllerRevision', b'DaemonSet', b'Deployment', b'ReplicaSet', b'StatefulSet'})
 
 
@@ -40,8 +46,9 @@ class EarlierObjects:
 
     def __init__(self, inner: Storage, kinds: Iterable[Kind], *, keep_templates: bool = False) -> None:
         self._inner = inner
-        self._keep_templates = keep_templates
         self._kinds = {(k.resource.api_version.encode(), k.resource.kind.encode()): k for k in kinds}
+        self._omits_null = any(k.strategy.gates.is_open(OMITTED_TIMESTAMP) for k in self._kinds.values())
+        self._keep_templates = keep_templates and not self._omits_null  # 0.2.0 serves only Kubernetes 1.33
         self._workloads: set[str] = set()
         """Keys whose stored template may have the earlier form."""
 
@@ -90,12 +97,15 @@ class EarlierObjects:
                 yield Batch(batch.rv, [*map(self._seen_event, batch.events)])
 
     def _seen_event(self, event: Event) -> Event:
-        if not (_EARLIER.match(event.value) or _EARLIER.match(event.prev or b'') or self._workloads):
+        if not (self._may_differ(event.value) or self._may_differ(event.prev or b'') or self._workloads):
             return event
         prev = event.prev and self._normal(event.key, event.prev, self._keep_templates)
         self._workloads.discard(event.key)
         value = self._normal(event.key, event.value, self._keep_templates)
         return event if value is event.value and prev is event.prev else replace(event, value=value, prev=prev)
+
+    def _may_differ(self, value: bytes) -> bool:
+        return _EARLIER.match(value) is not None or (self._omits_null and _UNDATED in value)
 
     def _seen(self, found: Versioned) -> Versioned:
         value = self._normal(found.key, found.value, self._keep_templates)
@@ -103,7 +113,9 @@ class EarlierObjects:
 
     def _normal(self, key: str, value: bytes, keep_template: bool) -> bytes:
         named = _EARLIER.match(value)
-        if named is None or (named[1], named[2]) not in self._kinds:
+        if named is None:
+            return self._without_null(value) if self._omits_null and _UNDATED in value else value
+        if (named[1], named[2]) not in self._kinds:
             return value
         if named[2] in _WORKLOADS:
             self._workloads.add(key)
@@ -123,6 +135,14 @@ class EarlierObjects:
             log.warning('an object of an earlier release is served as it is stored', key=key, err=repr(e))
             return value
 
+    def _without_null(self, value: bytes) -> bytes:
+        named = _CURRENT.match(value)
+        kind = self._kinds.get((named[2], named[1])) if named else None
+        if kind is None or (schema := _schema_of(kind)) is None:
+            return value
+        schema.sift(obj := orjson.loads(value))
+        return encode(obj)
+
     def _normal_revision(self, revision: Obj) -> None:
         """Normalise the template of a ControllerRevision that an earlier release wrote.
 
@@ -136,8 +156,12 @@ class EarlierObjects:
             revision['data'] = orjson.loads(orjson.dumps(revision['data'], option=orjson.OPT_SORT_KEYS))
 
 
+def _schema_of(kind: Kind) -> Schema | None:
+    return find(kind.resource.group, kind.resource.version, kind.resource.kind, kind.strategy.gates)
+
+
 def _normalise(kind: Kind, obj: Obj) -> None:
-    schema = find(kind.resource.group, kind.resource.version, kind.resource.kind)
+    schema = _schema_of(kind)
     if schema is None:
         return
     if not schema.sift(obj):

@@ -24,7 +24,7 @@ def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
     Parts that equal the stored object's are normal already.
     """
     r = kind.resource
-    schema = find(r.group, r.version, r.kind)
+    schema = find(r.group, r.version, r.kind, kind.strategy.gates)
     if schema is None:
         return
     root, meta = schema.root, obj['metadata']
@@ -45,7 +45,7 @@ def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
     That release stored `1.125` as `1125m`, and rounded `1.1Gi` up to whole bytes.
     """
     spec, r = new.get('spec'), kind.resource
-    if spec != old.get('spec') and (schema := find(r.group, r.version, r.kind)):
+    if spec != old.get('spec') and (schema := find(r.group, r.version, r.kind, kind.strategy.gates)):
         _kept(schema.root.child('spec'), spec, old.get('spec'))
 
 

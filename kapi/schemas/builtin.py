@@ -21,12 +21,13 @@ from typing import Any
 import orjson
 
 from kapi.schemas.schema import Schema
-from kcore import KUBERNETES
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.schema import TEXT, Node, NodeType
 
-RELEASE = '.'.join(KUBERNETES.split('.')[:2])
 JSON_SCHEMA = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps'
+OBJECT_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'
+OMITTED_TIMESTAMP = 'empty creationTimestamp is omitted'
 _TYPES: dict[str, NodeType] = {
     's': 'string', 'd': 'number', 'b': 'boolean', 'Q': 'quantity', 'I': 'int-or-string', 'T': 'time',
     'M': 'micro-time', 'y': 'bytes', 'D': 'string',
@@ -45,6 +46,18 @@ class Definitions:
         self.schemas: dict[str, Json] = data['schemas']
         self._structs: dict[str, list[list[Any]]] = data['structs']
         self._nodes: dict[str, Node] = {}
+        self._found: dict[tuple[str, str, str], Schema] = {}
+
+    def find(self, group: str, version: str, kind: str) -> Schema | None:
+        """The schema of a built-in kind, or None."""
+        found = self._found.get((group, version, kind))
+        if found is None and (name := self.kinds.get(f'{group}/{version}/{kind}')):
+            found = self._found[group, version, kind] = Schema(self.node(name), version, kind)
+        return found
+
+    @cached_property
+    def object_meta(self) -> Schema:
+        return Schema(self.node(OBJECT_META), 'v1', 'ObjectMeta')
 
     @cached_property
     def messages(self) -> dict[str, Message]:
@@ -117,29 +130,36 @@ def _is_omitted(shape: str, flags: str) -> bool:
     return 'z' in flags or ('o' in flags and (flags != 'o' or shape in 'vbsydL'))
 
 
+def definitions(gates: Gates = DEFAULT) -> Definitions:
+    """The definitions of a cluster's release. A process reads only the releases that it is asked for."""
+    return _read(gates.minor)
+
+
 @cache
-def definitions(release: str = RELEASE) -> Definitions:
-    data = (resources.files('kapi.schemas') / 'releases' / f'{release}.json.gz').read_bytes()
+def _read(minor: int) -> Definitions:
+    data = (resources.files('kapi.schemas') / 'releases' / f'1.{minor}.json.gz').read_bytes()
     return Definitions(orjson.loads(gzip.decompress(data)))
 
 
-@cache
-def find(group: str, version: str, kind: str) -> Schema | None:
+def find(group: str, version: str, kind: str, gates: Gates = DEFAULT) -> Schema | None:
     """The schema of a built-in kind, or None."""
-    known = definitions()
-    name = known.kinds.get(f'{group}/{version}/{kind}')
-    return None if name is None else Schema(known.node(name), version, kind)
+    return _read(gates.minor).find(group, version, kind)
 
 
-def schema_for(resource: Resource) -> Schema:
+def schema_for(resource: Resource, gates: Gates = DEFAULT) -> Schema:
     """The schema of a built-in resource; cheap after the first call. Raises KeyError."""
-    found = find(resource.group, resource.version, resource.kind)
+    found = find(resource.group, resource.version, resource.kind, gates)
     if found is None:
         raise KeyError(f'no schema for {resource.api_version} {resource.kind}')
     return found
 
 
-def component_names(group: str, version: str) -> dict[str, str]:
+def empty_metadata(gates: Gates) -> Json:
+    """What Go writes for an ObjectMeta without any field."""
+    return {} if gates.is_open(OMITTED_TIMESTAMP) else {'creationTimestamp': None}
+
+
+def component_names(group: str, version: str, gates: Gates = DEFAULT) -> dict[str, str]:
     """The name of each kind's definition, for one group and version."""
-    prefix = f'{group}/{version}/'
-    return {key.removeprefix(prefix): name for key, name in definitions().kinds.items() if key.startswith(prefix)}
+    prefix, kinds = f'{group}/{version}/', definitions(gates).kinds
+    return {key.removeprefix(prefix): name for key, name in kinds.items() if key.startswith(prefix)}

@@ -15,7 +15,8 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.builtin import component_names, definitions
+from kapi.schemas.builtin import Definitions, component_names, definitions
+from kcore.features.gates import DEFAULT, Gates
 
 Json = dict[str, Any]
 META = 'io.k8s.apimachinery.pkg.apis.meta.v1'
@@ -42,42 +43,43 @@ def reference(name: str) -> Json:
     return {'$ref': _PREFIX + name}
 
 
-def components(group: str, version: str, kinds: Iterable[str] | None = None) -> dict[str, Json]:
+def components(group: str, version: str, kinds: Iterable[str] | None = None, gates: Gates = DEFAULT) -> dict[str, Json]:
     """The schemas of these kinds, by default of all in the group and version; of their lists; and all they refer to."""
-    names = component_names(group, version)
+    names = component_names(group, version, gates)
     found: dict[str, Json] = {}
     for kind in names if kinds is None else [kind for kind in kinds if kind in names]:
         name, gvk = names[kind], {'group': group, 'version': version, 'kind': kind}
-        found |= referred([reference(name), reference(f'{name}List')])
+        found |= referred([reference(name), reference(f'{name}List')], gates)
         if gvk not in found[name][KINDS]:  # another version has the same type
             found[name] = found[name] | {KINDS: [gvk]}
     return found
 
 
-def referred(value: Any) -> dict[str, Json]:
+def referred(value: Any, gates: Gates = DEFAULT) -> dict[str, Json]:
     """The built-in schemas that a part of a document refers to, directly or not."""
     found: dict[str, Json] = {}
-    todo = _references(value)
+    known = definitions(gates)
+    todo = _references(known, value)
     while todo:
         if (name := todo.pop()) not in found:
-            found[name], further = _schema(name)
+            found[name], further = _schema(known, name)
             todo += further
     return found
 
 
-def _references(value: Any) -> list[str]:
-    return sorted(definitions().schemas.keys() & _REFERENCE.findall(orjson.dumps(value).decode()))
+def _references(known: Definitions, value: Any) -> list[str]:
+    return sorted(known.schemas.keys() & _REFERENCE.findall(orjson.dumps(value).decode()))
 
 
 @cache
-def _schema(name: str) -> tuple[Json, list[str]]:
+def _schema(known: Definitions, name: str) -> tuple[Json, list[str]]:
     """The described schema of a definition, and the names of the definitions that it refers to."""
-    schema = definitions().schemas[name]
+    schema = known.schemas[name]
     # Clients' templates take an empty schema for a missing one.
     made = _with(schema, _described(name) if schema else 'Any JSON value.')
     if 'properties' in schema:
         made['properties'] = {key: _with(field, _described(name, key)) for key, field in schema['properties'].items()}
-    return made, _references(schema)
+    return made, _references(known, schema)
 
 
 def _with(schema: Json, description: str) -> Json:

@@ -16,7 +16,8 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.builtin import JSON_SCHEMA, definitions
+from kapi.schemas.builtin import JSON_SCHEMA, Definitions, definitions
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.times import format_micro, format_time
 from kcore.protobuf import BYTES, VARINT, ProtobufError, by_number, fields, read_varint
 
@@ -28,7 +29,7 @@ class MessageError(ProtobufError):
     """The protobuf envelope is valid, but the object in it is not."""
 
 
-def decode(body: bytes, api_version: str = '', kind: str = '') -> dict[str, Any]:
+def decode(body: bytes, api_version: str = '', kind: str = '', gates: Gates = DEFAULT) -> dict[str, Any]:
     """Decode a body into an object of the envelope's type, or else of the given one.
 
     An object of an unknown type has no other field.
@@ -43,9 +44,10 @@ def decode(body: bytes, api_version: str = '', kind: str = '') -> dict[str, Any]
     envelope = by_number(body[len(MAGIC) :])
     type_meta = by_number(_as_bytes(envelope.get(1, b'')))
     api_version, kind = _text(type_meta.get(1, b'')) or api_version, _text(type_meta.get(2, b'')) or kind
-    name = _message_name(api_version, kind)
+    known = definitions(gates)
+    name = _message_name(known, api_version, kind)
     try:
-        obj = _message(name, _as_bytes(envelope.get(2, b''))) if name else {}
+        obj = _message(known, name, _as_bytes(envelope.get(2, b''))) if name else {}
     except RecursionError:
         raise MessageError('the body is nested too deeply') from None
     except ProtobufError as error:
@@ -53,18 +55,18 @@ def decode(body: bytes, api_version: str = '', kind: str = '') -> dict[str, Any]
     return {'kind': kind, 'apiVersion': api_version, **obj}
 
 
-def _message_name(api_version: str, kind: str) -> str:
+def _message_name(known: Definitions, api_version: str, kind: str) -> str:
     group, _, version = api_version.rpartition('/')
     # Typed clients label the options of a deletion with the version of what they delete.
-    return definitions().kinds.get('/v1/DeleteOptions' if kind == 'DeleteOptions' else f'{group}/{version}/{kind}', '')
+    return known.kinds.get('/v1/DeleteOptions' if kind == 'DeleteOptions' else f'{group}/{version}/{kind}', '')
 
 
-def _message(name: str, data: bytes, out: dict[str, Any] | None = None) -> dict[str, Any]:
+def _message(known: Definitions, name: str, data: bytes, out: dict[str, Any] | None = None) -> dict[str, Any]:
     """Decode a message into `out`. A message that occurs again is merged into the earlier one."""
     out = {} if out is None else out
-    known = definitions().messages[name]
+    entries = known.messages[name]
     for number, wire, raw in fields(data):
-        entry = known.get(number)
+        entry = entries.get(number)
         if entry is None:
             continue
         json_name, shape, flags = entry
@@ -72,38 +74,38 @@ def _message(name: str, data: bytes, out: dict[str, Any] | None = None) -> dict[
             if raw != b'':
                 out[json_name] = _text(raw)
         elif 'm' in flags:
-            key, value = _map_entry(shape, _as_bytes(raw))
+            key, value = _map_entry(known, shape, _as_bytes(raw))
             out.setdefault(json_name, {})[key] = value
         elif 'r' in flags:
-            out.setdefault(json_name, []).extend(_repeated(shape, wire, raw))
+            out.setdefault(json_name, []).extend(_repeated(known, shape, wire, raw))
         elif shape[0] == '@':
-            _message(shape[1:], _as_bytes(raw), out.setdefault(json_name, {}) if json_name else out)
-        elif (value := _value(shape, wire, raw)) is not None and (flags or value not in (0, '', False)):
+            _message(known, shape[1:], _as_bytes(raw), out.setdefault(json_name, {}) if json_name else out)
+        elif (value := _value(known, shape, wire, raw)) is not None and (flags or value not in (0, '', False)):
             out[json_name] = value
     return out
 
 
-def _map_entry(shape: str, data: bytes) -> tuple[str, Any]:
+def _map_entry(known: Definitions, shape: str, data: bytes) -> tuple[str, Any]:
     parts = {number: (wire, value) for number, wire, value in fields(data)}
     key = _text(parts[1][1]) if 1 in parts else ''
     if 2 in parts:
-        return key, _value(shape, *parts[2])
-    return key, _value(shape, VARINT, 0) if shape in {'v', 'b'} else _value(shape, BYTES, b'')
+        return key, _value(known, shape, *parts[2])
+    return key, _value(known, shape, VARINT, 0) if shape in {'v', 'b'} else _value(known, shape, BYTES, b'')
 
 
-def _repeated(shape: str, wire: int, raw: Any) -> list[Any]:
+def _repeated(known: Definitions, shape: str, wire: int, raw: Any) -> list[Any]:
     if shape in {'v', 'b'} and wire == BYTES:  # packed
         values, at = [], 0
         while at < len(raw):
             number, at = read_varint(raw, at)
-            values.append(_value(shape, VARINT, number))
+            values.append(_value(known, shape, VARINT, number))
         return values
-    return [_value(shape, wire, raw)]
+    return [_value(known, shape, wire, raw)]
 
 
-def _value(shape: str, wire: int, raw: Any) -> Any:
+def _value(known: Definitions, shape: str, wire: int, raw: Any) -> Any:
     if shape[0] == '@':
-        return _message(shape[1:], _as_bytes(raw))
+        return _message(known, shape[1:], _as_bytes(raw))
     match shape:
         case 'v' | 'b':
             if wire != VARINT:
@@ -118,20 +120,20 @@ def _value(shape: str, wire: int, raw: Any) -> Any:
                 raise ProtobufError('a float is not encoded as one')
             return struct.unpack('<d', raw)[0]
         case 'A' | 'B' | 'S':
-            return _schema_or_other(shape, _as_bytes(raw))
+            return _schema_or_other(known, shape, _as_bytes(raw))
     return _special(shape, _as_bytes(raw))
 
 
-def _schema_or_other(shape: str, data: bytes) -> Any:
+def _schema_or_other(known: Definitions, shape: str, data: bytes) -> Any:
     """Decode a JSONSchemaPropsOrArray, JSONSchemaPropsOrBool or JSONSchemaPropsOrStringArray."""
     parts, own = fields(data), 2 if shape == 'B' else 1
     for number, _, raw in parts:
         if number == own:
-            return _message(JSON_SCHEMA, _as_bytes(raw))
+            return _message(known, JSON_SCHEMA, _as_bytes(raw))
     others = [raw for number, _, raw in parts if number == 3 - own]
     if shape == 'B':
         return any(others)
-    return [_text(raw) if shape == 'S' else _message(JSON_SCHEMA, _as_bytes(raw)) for raw in others]
+    return [_text(raw) if shape == 'S' else _message(known, JSON_SCHEMA, _as_bytes(raw)) for raw in others]
 
 
 def _special(shape: str, data: bytes) -> Any:

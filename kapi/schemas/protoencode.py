@@ -16,8 +16,9 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.builtin import JSON_SCHEMA, definitions
+from kapi.schemas.builtin import JSON_SCHEMA, Definitions, definitions
 from kapi.schemas.protobuf import MAGIC
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
 from kcore.protobuf import BYTES, FIXED64, VARINT, varint
@@ -32,18 +33,19 @@ _ESCAPED = re.compile(rb'[<>&]|\xe2\x80[\xa8\xa9]')
 _ZEROS: dict[str, Any] = {'s': '', 'v': 0, 'b': False, 'd': 0.0, 'Q': '0', 'I': 0, 'D': '0s', 'y': '', 'L': ()}
 
 
-def can_encode(api_version: str, kind: str) -> bool:
-    return bool(_name(api_version, kind))
+def can_encode(api_version: str, kind: str, gates: Gates) -> bool:
+    return bool(_name(definitions(gates), api_version, kind))
 
 
-def encode(obj: Obj) -> bytes:
+def encode(obj: Obj, gates: Gates = DEFAULT) -> bytes:
     """Encode an object with its envelope. Its kind must pass `can_encode`."""
-    return enveloped(obj['apiVersion'], obj['kind'], message(obj))
+    return enveloped(obj['apiVersion'], obj['kind'], message(obj, gates))
 
 
-def message(obj: Obj) -> bytes:
+def message(obj: Obj, gates: Gates = DEFAULT) -> bytes:
     """Encode an object without the envelope."""
-    return _message(_name(obj['apiVersion'], obj['kind']), obj)
+    known = definitions(gates)
+    return _message(known, _name(known, obj['apiVersion'], obj['kind']), obj)
 
 
 def enveloped(api_version: str, kind: str, raw: bytes) -> bytes:
@@ -54,8 +56,8 @@ def envelope_start(api_version: str, kind: str, size: int) -> bytes:
     return _type_meta(api_version, kind) + field_start(2, size)
 
 
-def list_meta(meta: Obj) -> bytes:
-    return _message(META + 'ListMeta', meta)
+def list_meta(meta: Obj, gates: Gates) -> bytes:
+    return _message(definitions(gates), META + 'ListMeta', meta)
 
 
 def field_start(number: int, size: int) -> bytes:
@@ -70,10 +72,10 @@ def watch_frame(kind: str, body: bytes) -> bytes:
     return b''.join(((len(head) + len(body)).to_bytes(4), head, body))
 
 
-def _name(api_version: str, kind: str) -> str:
+def _name(known: Definitions, api_version: str, kind: str) -> str:
     if kind == 'PartialObjectMetadata' and api_version.startswith('meta.k8s.io/'):
         return META + kind
-    return definitions().kinds.get(f'{"" if "/" in api_version else "/"}{api_version}/{kind}', '')
+    return known.kinds.get(f'{"" if "/" in api_version else "/"}{api_version}/{kind}', '')
 
 
 @lru_cache(256)
@@ -81,9 +83,9 @@ def _type_meta(api_version: str, kind: str) -> bytes:
     return MAGIC + b'\x0a' + _sized(b'\x0a' + _text(api_version) + b'\x12' + _text(kind))
 
 
-def _message(name: str, obj: Obj) -> bytes:
+def _message(known: Definitions, name: str, obj: Obj) -> bytes:
     out, get = [], obj.get
-    for key, tag, write, absent in _plan(name):
+    for key, tag, write, absent in _plan(known, name):
         value = get(key) if key else obj
         if value is not None:
             out.append(tag + write(value))
@@ -93,17 +95,19 @@ def _message(name: str, obj: Obj) -> bytes:
 
 
 @cache
-def _plan(name: str) -> list[tuple[str, bytes, Writer, bytes]]:
+def _plan(known: Definitions, name: str) -> list[tuple[str, bytes, Writer, bytes]]:
     """(JSON name or empty if inlined, tag, writer of the rest, bytes of an absent value) of each field."""
     plan = []
-    for number, (key, shape, flags) in sorted(definitions().messages[name].items()):
+    for number, (key, shape, flags) in sorted(known.messages[name].items()):
         tag = _tag(number, shape)
         if 'm' in flags:
-            plan.append((key, b'', _map(varint(number << 3 | BYTES), shape), b''))
+            plan.append((key, b'', _map(known, varint(number << 3 | BYTES), shape), b''))
         elif 'r' in flags:
-            plan.append((key, b'', _repeated(tag, shape), b''))
+            plan.append((key, b'', _repeated(known, tag, shape), b''))
         else:
-            plan.append((key, tag, _writer(shape), b'' if 'p' in flags or shape == 'y' else tag + _zero(shape)))
+            plan.append(
+                (key, tag, _writer(known, shape), b'' if 'p' in flags or shape == 'y' else tag + _zero(known, shape))
+            )
     return plan
 
 
@@ -111,31 +115,38 @@ def _tag(number: int, shape: str) -> bytes:
     return varint(number << 3 | {'v': VARINT, 'b': VARINT, 'd': FIXED64}.get(shape, BYTES))
 
 
-def _zero(shape: str) -> bytes:
+def _zero(known: Definitions, shape: str) -> bytes:
     if shape[0] == '@':
-        return _writer(shape)({})
-    return _writer(shape)(_ZEROS[shape]) if shape in _ZEROS else b'\0'
+        return _writer(known, shape)({})
+    return _writer(known, shape)(_ZEROS[shape]) if shape in _ZEROS else b'\0'
 
 
-def _repeated(tag: bytes, shape: str) -> Writer:
-    write = _writer(shape)
-    return lambda items: b''.join([tag + (_zero(shape) if item is None else write(item)) for item in items])
+def _repeated(known: Definitions, tag: bytes, shape: str) -> Writer:
+    write = _writer(known, shape)
+    return lambda items: b''.join([tag + (_zero(known, shape) if item is None else write(item)) for item in items])
 
 
-def _map(tag: bytes, shape: str) -> Writer:
-    write, inner = _writer(shape), _tag(2, shape)
+def _map(known: Definitions, tag: bytes, shape: str) -> Writer:
+    write, inner = _writer(known, shape), _tag(2, shape)
     return lambda entries: b''.join([
-        tag + _sized(b''.join((b'\x0a', _text(key), inner, _zero(shape) if value is None else write(value))))
+        tag + _sized(b''.join((b'\x0a', _text(key), inner, _zero(known, shape) if value is None else write(value))))
         for key, value in sorted(entries.items())
     ])  # fmt: skip
 
 
-def _writer(shape: str) -> Writer:
+def _writer(known: Definitions, shape: str) -> Writer:
     """The function that encodes a value of this shape, without its tag."""
-    if shape[0] != '@':
+    if shape in _WRITERS:
         return _WRITERS[shape]
+    match shape:
+        case 'A':
+            return _schema_or(known, _repeated(known, b'\x12', '@' + JSON_SCHEMA), b'\x0a')
+        case 'B':
+            return _schema_or(known, lambda allows: b'\x08' + _integer(allows), b'\x08\x01\x12')
+        case 'S':
+            return _schema_or(known, lambda names: _texts(b'\x12', names), b'\x0a')
     name = shape[1:]
-    return lambda obj: _sized(_message(name, obj))
+    return lambda obj: _sized(_message(known, name, obj))
 
 
 def _sized(data: bytes) -> bytes:
@@ -171,9 +182,11 @@ def _raw(value: Any) -> bytes:
     return _sized(b'\x0a' + _sized(text))
 
 
-def _schema_or(other: Writer, tag: bytes) -> Writer:
+def _schema_or(known: Definitions, other: Writer, tag: bytes) -> Writer:
     """A writer for a field that holds a schema, which it writes after `tag`, or a value that `other` writes."""
-    return lambda value: _sized(tag + _sized(_message(JSON_SCHEMA, value)) if isinstance(value, dict) else other(value))
+    return lambda value: _sized(
+        tag + _sized(_message(known, JSON_SCHEMA, value)) if isinstance(value, dict) else other(value)
+    )
 
 
 _WRITERS: dict[str, Writer] = {
@@ -189,7 +202,4 @@ _WRITERS: dict[str, Writer] = {
     'I': _int_or_string,
     'R': _raw,
     'L': lambda texts: _sized(_texts(b'\x0a', texts)),
-    'A': _schema_or(_repeated(b'\x12', '@' + JSON_SCHEMA), b'\x0a'),
-    'B': _schema_or(lambda allows: b'\x08' + _integer(allows), b'\x08\x01\x12'),
-    'S': _schema_or(lambda names: _texts(b'\x12', names), b'\x0a'),
 }

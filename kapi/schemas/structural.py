@@ -2,14 +2,16 @@
 
 The schema stays what the definition says, a map in JSON-schema words; being *structural* (checked when the definition
 is written, see `kapi.crd.checks`) means that every field's shape stands outside of `anyOf` and the like, so one plain
-descent finds it. Source: apiextensions-apiserver pkg/apiserver/schema/{pruning,defaulting,objectmeta}.
+descent finds it. `meta` is always the schema of ObjectMeta in the cluster's release.
+
+Source: apiextensions-apiserver pkg/apiserver/schema/{pruning,defaulting,objectmeta}.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from functools import cache, cached_property
+from functools import cached_property
 from itertools import islice
 from typing import Any
 
@@ -18,6 +20,7 @@ import orjson
 from kapi.schemas.builtin import definitions
 from kapi.schemas.decode import DecodeError, StrictError, Validation
 from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs, Schema
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node, NodeType
 
@@ -30,29 +33,24 @@ INT_OR_STRING = 'x-kubernetes-int-or-string'
 LIST_TYPE = 'x-kubernetes-list-type'
 LIST_KEYS = 'x-kubernetes-list-map-keys'
 MAP_TYPE = 'x-kubernetes-map-type'
-OBJECT_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'
 TYPE_META = ('apiVersion', 'kind', 'metadata')
 _NESTED = frozenset({dict, list, Pairs})
 _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'integer': 'int64', 'number': 'number'}
 
 
-@cache
-def object_meta() -> Schema:
-    return Schema(definitions().node(OBJECT_META), 'v1', 'ObjectMeta')
-
-
 class Structural:
     """One version of a definition's schema."""
 
-    def __init__(self, props: Props, version: str, kind: str) -> None:
+    def __init__(self, props: Props, version: str, kind: str, gates: Gates = DEFAULT) -> None:
         self.props = props
         self.version = version
         self.kind = kind
+        self.meta = definitions(gates).object_meta
 
     @cached_property
     def node(self) -> Node:
         """The schema's node graph. It is built at first use, because most versions of most CRDs never get an object."""
-        return node_of(self.props, root=True)
+        return node_of(self.meta, self.props, root=True)
 
     @cached_property
     def _shape(self) -> Shape:
@@ -79,34 +77,34 @@ class Structural:
         strict = [strict_error] if strict_error else []
         try:
             metadata = obj.get('metadata')
-            if object_meta().sift(metadata):
+            if self.meta.sift(metadata):
                 if not strict and self._written.is_clean(obj):
                     return obj, []
             elif isinstance(metadata, dict):
-                found = object_meta().inspect(metadata)
+                found = self.meta.inspect(metadata)
                 if found.type_error:
                     raise DecodeError(
                         self._cannot(found.type_error.replace('field ', f'field {self.kind}.metadata.', 1))
                     )
                 strict += [_below('metadata', text) for text in found.strict]
-            strict += islice(unknown(self._written.props, obj, '', root=True), STRICT_ERRORS_MAX)
+            strict += islice(unknown(self.meta, self._written.props, obj, '', root=True), STRICT_ERRORS_MAX)
             if strict and validation == 'Strict':
                 raise StrictError(self._cannot(f'strict decoding error: {", ".join(strict)}'), strict)
             plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj
             if isinstance(plain.get('metadata'), dict):
-                object_meta().prune(plain['metadata'])
-                object_meta().sift(plain['metadata'])
-            if why := next(_malformed(self.props, plain, ''), None):
+                self.meta.prune(plain['metadata'])
+                self.meta.sift(plain['metadata'])
+            if why := next(_malformed(self.meta, self.props, plain, ''), None):
                 raise DecodeError(self._cannot(why))
             if strict:
-                prune(self._written.props, plain, root=True)
-            tidy(self.props, plain)
+                prune(self.meta, self._written.props, plain, root=True)
+            tidy(self.meta, self.props, plain)
         except RecursionError:
             raise DecodeError(self._cannot('json: exceeded max depth')) from None
         return plain, strict if validation == 'Warn' else []
 
     def prune(self, obj: Obj) -> None:
-        prune(self.props, obj, root=True)
+        prune(self.meta, self.props, obj, root=True)
 
     def default(self, obj: Obj) -> None:
         self._shape.default(obj)
@@ -115,11 +113,14 @@ class Structural:
         """`obj` as it is read from storage: pruned and with defaults. The same object when nothing is to do."""
         if self._shape.is_clean(obj, defaulted=True):
             return obj
-        if not self._shape.has_defaults and next(iter(unknown(self.props, obj, '', root=True)), None) is None:
+        if (
+            not self._shape.has_defaults
+            and next(iter(unknown(self.meta, self.props, obj, '', root=True)), None) is None
+        ):
             return obj
         copied: Obj = orjson.loads(orjson.dumps(obj))
         self.prune(copied)
-        tidy(self.props, copied)
+        tidy(self.meta, self.props, copied)
         self.default(copied)
         return obj if copied == obj else copied
 
@@ -245,7 +246,7 @@ def allowed(props: Props, key: str, *, root: bool) -> bool:
     )
 
 
-def unknown(props: Props | None, value: Any, at: str, *, root: bool = False) -> Iterator[str]:
+def unknown(meta: Schema | None, props: Props | None, value: Any, at: str, *, root: bool = False) -> Iterator[str]:
     """`unknown field "…"` and `duplicate field "…"`, in document order. Under no schema only duplicates count."""
     if isinstance(value, dict):
         seen: set[str] = set()
@@ -258,18 +259,23 @@ def unknown(props: Props | None, value: Any, at: str, *, root: bool = False) -> 
             if props is not None and not allowed(props, key, root=root):
                 yield f'unknown field "{where}"'
             elif key == 'metadata' and props is not None and (root or props.get(EMBEDDED)):
-                if not root and isinstance(item, dict):
-                    yield from (_below(where, text) for text in object_meta().inspect(item).strict)
+                if meta and not root and isinstance(item, dict):
+                    yield from (_below(where, text) for text in meta.inspect(item).strict)
             elif isinstance(item, dict | list):
-                yield from unknown(child(props, key) if props is not None else None, item, where)
+                yield from unknown(meta, child(props, key) if props is not None else None, item, where)
     elif isinstance(value, list):
         items = None if props is None else items_of(props)
         for i, item in enumerate(value):
             if isinstance(item, dict | list):
-                yield from unknown(items, item, f'{at}[{i}]')
+                yield from unknown(meta, items, item, f'{at}[{i}]')
 
 
-def prune(props: Props, value: Any, *, root: bool = False) -> None:
+def duplicates(value: Any) -> Iterator[str]:
+    """`duplicate field "…"` for each repeated key, in document order."""
+    return unknown(None, None, value, '')
+
+
+def prune(meta: Schema, props: Props, value: Any, *, root: bool = False) -> None:
     """Remove what the schema does not know, in place. The root's metadata is left alone."""
     if isinstance(value, dict):
         for key in [k for k in value if not allowed(props, k, root=root)]:
@@ -277,43 +283,43 @@ def prune(props: Props, value: Any, *, root: bool = False) -> None:
         for key, item in value.items():
             if key == 'metadata' and (root or props.get(EMBEDDED)):
                 if not root and isinstance(item, dict):
-                    object_meta().prune(item)
+                    meta.prune(item)
                 continue
             below = child(props, key)
             if below is not None and isinstance(item, dict | list):
-                prune(below, item)
+                prune(meta, below, item)
     elif isinstance(value, list) and (items := items_of(props)) is not None:
         for item in value:
-            prune(items, item)
+            prune(meta, items, item)
 
 
-def _malformed(props: Props, value: Any, at: str) -> Iterator[str]:
+def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]:
     """What cannot be decoded in the apiVersion, kind and metadata of embedded objects."""
     if isinstance(value, dict):
         for key, item in value.items():
             where = f'{at}.{key}' if at else key
             if not (at and props.get(EMBEDDED) and key in TYPE_META):
                 if isinstance(item, dict | list) and (below := child(props, key)) is not None:
-                    yield from _malformed(below, item, where)
+                    yield from _malformed(meta, below, item, where)
             elif key != 'metadata' and not isinstance(item, str):
                 yield f'{where}: Invalid value: {orjson.dumps(item).decode()}: must be a string'
-            elif key == 'metadata' and item is not None and (why := object_meta().inspect(item).type_error):
+            elif key == 'metadata' and item is not None and (why := meta.inspect(item).type_error):
                 yield f'{where}: Invalid value: {why}'
     elif isinstance(value, list) and isinstance(props.get('items'), dict):
         for i, item in enumerate(value):
-            yield from _malformed(props['items'], item, f'{at}[{i}]')
+            yield from _malformed(meta, props['items'], item, f'{at}[{i}]')
 
 
 def _is_whole_float(value: Any) -> bool:
     return type(value) is float and value.is_integer() and abs(value) < 2**53
 
 
-def tidy(props: Props, value: Any, *, root: bool = True) -> None:
+def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True) -> None:
     """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into 1, in place."""
     if isinstance(value, dict):
         if props.get(EMBEDDED) and not root and 'metadata' in value:
             value['metadata'] = value['metadata'] or {}
-            if object_meta().sift(value['metadata']) and not value['metadata'].get('creationTimestamp'):
+            if meta.sift(value['metadata']) and not value['metadata'].get('creationTimestamp'):
                 value['metadata'].pop('creationTimestamp', None)
         entries: list[tuple[Any, Props | None]] = [
             (key, child(props, key)) for key in value if not (root and key == 'metadata')
@@ -328,7 +334,7 @@ def tidy(props: Props, value: Any, *, root: bool = True) -> None:
         if _is_whole_float(value[key]) and (below.get('type') == 'integer' or below.get(INT_OR_STRING)):
             value[key] = int(value[key])
         elif value[key] is not None:
-            tidy(below, value[key], root=False)
+            tidy(meta, below, value[key], root=False)
         elif not below.get('nullable'):
             if below.get('default') is not None:
                 value[key] = orjson.loads(orjson.dumps(below['default']))
@@ -336,17 +342,17 @@ def tidy(props: Props, value: Any, *, root: bool = True) -> None:
                 del value[key]
 
 
-def node_of(props: Props, *, root: bool = False) -> Node:
+def node_of(meta: Schema, props: Props, *, root: bool = False) -> Node:
     """The graph that server-side apply and `managedFields` read."""
     kind = props.get('type')
     if props.get(INT_OR_STRING):
         return Node('int-or-string', nullable=bool(props.get('nullable')))
     if kind == 'array':
-        node = Node('array', items=node_of(props['items']) if isinstance(props.get('items'), dict) else None)
+        node = Node('array', items=node_of(meta, props['items']) if isinstance(props.get('items'), dict) else None)
         node.list_type = props.get(LIST_TYPE) or 'atomic'
         node.keys = tuple(props.get(LIST_KEYS) or ())
     elif kind == 'object' or root:
-        node = _object_node(props, root=root)
+        node = _object_node(meta, props, root=root)
         node.atomic = props.get(MAP_TYPE) == 'atomic'
     else:
         node = Node(_SCALARS.get(str(kind), 'any'))
@@ -355,14 +361,14 @@ def node_of(props: Props, *, root: bool = False) -> Node:
     return node
 
 
-def _object_node(props: Props, *, root: bool) -> Node:
+def _object_node(meta: Schema, props: Props, *, root: bool) -> Node:
     more = props.get('additionalProperties')
     if isinstance(more, dict) and not props.get('properties'):
-        return Node('map', items=node_of(more))
+        return Node('map', items=node_of(meta, more))
     embedded = root or bool(props.get(EMBEDDED))
-    fields = {key: node_of(value) for key, value in (props.get('properties') or {}).items()}
+    fields = {key: node_of(meta, value) for key, value in (props.get('properties') or {}).items()}
     if embedded:
-        fields |= {'apiVersion': Node('string'), 'kind': Node('string'), 'metadata': object_meta().root}
+        fields |= {'apiVersion': Node('string'), 'kind': Node('string'), 'metadata': meta.root}
     return Node(
         'object',
         fields=fields,

@@ -13,6 +13,7 @@ from kapi.server.bodies import read_body, yaml_value
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML, body_media
 from kapi.server.yamlbody import NotYaml
+from kcore.features.gates import Gates
 from kcore.meta.gvk import SECRETS, Resource
 from kcore.meta.objects import Obj
 from kcore.protobuf import ProtobufError
@@ -37,7 +38,7 @@ async def read_object(
     if alike and obj.get('apiVersion') == alike:
         obj['apiVersion'] = target.resource.api_version
     if ctx.server.schemas.builtin(target.resource):
-        _converts(target.resource, obj)
+        _converts(target.resource, obj, ctx.server.gates)
     check_type(target, obj)
     return conform(ctx, target, obj, options.field_validation, strict_error=strict_error)
 
@@ -52,7 +53,7 @@ async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[O
             value, strict_error = await yaml_value(ctx, data)
             obj = as_object(value)
         elif ctx.server.schemas.builtin(r):
-            obj = protobuf.decode(data, r.api_version, r.kind)
+            obj = protobuf.decode(data, r.api_version, r.kind, ctx.server.gates)
         else:
             raise UnsupportedMediaType(
                 f'the body of the request was in an unknown format - accepted media types include: {JSON}, {YAML}'
@@ -78,7 +79,7 @@ def _unrecognized(r: Resource, why: str, body: bytes) -> BadRequest:
     return BadRequest(f'the object provided is unrecognized (must be of type {r.kind}): {why} ({text}{more})')
 
 
-def _converts(r: Resource, obj: Obj) -> None:
+def _converts(r: Resource, obj: Obj, gates: Gates) -> None:
     """Raise BadRequest unless the body's type can be converted to the URL's.
 
     Go decodes the type that the body names, and then converts it.
@@ -87,7 +88,7 @@ def _converts(r: Resource, obj: Obj) -> None:
     if (api_version, name) == (r.api_version, r.kind):
         return
     group, _, version = api_version.rpartition('/')
-    if f'{group}/{version}/{name}' not in definitions().kinds:
+    if f'{group}/{version}/{name}' not in definitions(gates).kinds:
         why = f'no kind "{name}" is registered for version "{api_version}" in scheme "{_SCHEME}"'
     elif name != r.kind:
         why = f'converting ({version}.{name}) to ({r.group.partition(".")[0] or "core"}.{r.kind}): unknown conversion'

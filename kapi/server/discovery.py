@@ -17,6 +17,7 @@ from kapi.aggregation.aggregator import Aggregator
 from kapi.errors import ApiError, NotFound, UnknownPath
 from kapi.registry.catalog import Catalog, version_rank
 from kapi.registry.kind import Kind
+from kapi.schemas.builtin import empty_metadata
 from kapi.server.negotiation import clauses
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -148,7 +149,7 @@ class Discovery:
             if (group == '') != core:
                 continue
             listed = list(versions.values())
-            meta: Obj = {'name': group, 'creationTimestamp': None} if group else {'creationTimestamp': None}
+            meta = ({'name': group} if group else {}) | empty_metadata(self._catalog.gates)
             items.append({'metadata': meta, 'versions': listed})
         return {
             'kind': 'APIGroupDiscoveryList',

@@ -17,7 +17,7 @@ from kapi.registry.listing import Listed
 from kapi.registry.options import text
 from kapi.schemas import protoencode
 from kapi.server.context import Context, Parts, Reply
-from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form
+from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML
 from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, shown, wants_indentation
 from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
@@ -60,7 +60,8 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
 async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Reply:
     """A list of objects that are not stored."""
     if ctx.form.media == PROTOBUF:
-        return await _protobuf_reply(ctx, kind, objects, lambda obj: protoencode.message(shown(obj, ctx.form)), {})
+        form, gates = ctx.form, ctx.server.gates
+        return await _protobuf_reply(ctx, kind, objects, lambda obj: protoencode.message(shown(obj, form), gates), {})
     return await _reply(ctx, kind, objects, lambda obj: obj, {})
 
 
@@ -94,7 +95,7 @@ async def _protobuf_reply(
     """
     empty, _ = _layout(ctx, kind, meta)
     meta_field, item_field = (2, 1) if empty['apiVersion'] == 'meta.k8s.io/v1beta1' else (1, 2)
-    raw_meta = protoencode.list_meta(meta)
+    raw_meta = protoencode.list_meta(meta, ctx.server.gates)
     parts = [protoencode.field_start(meta_field, len(raw_meta)), raw_meta]
     work = 0
     for raw in map(message, items):
@@ -117,8 +118,8 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
     if not items:
         if ctx.form.transform == PARTIAL_LIST:
             empty['items'] = None
-        return Reply(dump(empty, ctx.form), content_type=ctx.form.content_type)
-    body = _Rendering(ctx, _fragments(ctx.form, empty, (show(obj_of(item)) for item in items)))
+        return Reply(dump(empty, ctx.form, ctx.server.gates), content_type=ctx.form.content_type)
+    body = _Rendering(ctx, _fragments(ctx, empty, (show(obj_of(item)) for item in items)))
     await body.fill(_whole_bytes_max(ctx))
     return Reply(body.take() if body.is_done else Parts(None, body.chunks()), content_type=ctx.form.content_type)
 
@@ -152,14 +153,15 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
     raise NotAcceptable(f'you requested {PARTIAL}, but the requested object is a list ({kind.list_kind})')
 
 
-def _fragments(form: Form, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:
+def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:
     """The text of a list of at least one item, one fragment an item."""
+    form, gates = ctx.form, ctx.server.gates
     if form.media == YAML:
         field = next(reversed(empty)).encode()
-        before, _, after = dump(empty, form).partition(field + b': []\n')
+        before, _, after = dump(empty, form, gates).partition(field + b': []\n')
         yield before + field + b':\n'
         for item in items:
-            yield b'- ' + dump(item, form).rstrip(b'\n').replace(b'\n', b'\n  ') + b'\n'
+            yield b'- ' + dump(item, form, gates).rstrip(b'\n').replace(b'\n', b'\n  ') + b'\n'
         yield after
         return
     before = orjson.dumps(empty)[:-2]

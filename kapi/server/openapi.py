@@ -10,7 +10,6 @@ import orjson
 from kapi.aggregation.aggregator import Aggregator
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
-from kapi.schemas.builtin import RELEASE
 from kapi.schemas.openapi import referred
 from kapi.server import openapiv2
 from kapi.server.discovery import Advertised, groups_of
@@ -97,9 +96,9 @@ class OpenApi:
             schemas |= self._schemas.components(kind)
         return {
             'openapi': '3.0.0',
-            'info': {'title': 'Kubernetes', 'version': RELEASE},
+            'info': {'title': 'Kubernetes', 'version': self._schemas.gates.release},
             'paths': paths,
-            'components': {'schemas': referred([paths, schemas]) | schemas}
+            'components': {'schemas': referred([paths, schemas], self._schemas.gates) | schemas}
             | ({'securitySchemes': openapiv2.SECURITY} if builtin else {}),
         }
 

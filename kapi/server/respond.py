@@ -27,6 +27,7 @@ from kapi.server.http2 import Exchange
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
 from kapi.storage.entries import Entry
 from kcore import goyaml
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
 INTERACTIVE_AGENTS = ('curl', 'Wget', 'Mozilla/5.0')
@@ -63,14 +64,14 @@ def narrow_form(ctx: Context, kind: Kind) -> None:
     """Choose again if the kind or the connection cannot carry protobuf. Raises NotAcceptable."""
     if websockets.wanted(ctx.raw):
         choose_form(ctx, 'nothing')
-    elif not protoencode.can_encode(kind.resource.api_version, kind.resource.kind):
+    elif not protoencode.can_encode(kind.resource.api_version, kind.resource.kind, ctx.server.gates):
         choose_form(ctx, 'metadata')
 
 
-def dump(obj: Any, form: Form) -> bytes:
+def dump(obj: Any, form: Form, gates: Gates) -> bytes:
     if form.media == JSON:
         return orjson.dumps(obj)
-    return goyaml.dump(obj).encode() if form.media == YAML else protoencode.encode(obj)
+    return goyaml.dump(obj).encode() if form.media == YAML else protoencode.encode(obj, gates)
 
 
 def shown(obj: Obj, form: Form) -> Obj:
@@ -81,7 +82,9 @@ def shown(obj: Obj, form: Form) -> Obj:
 def protobuf_message(kind: Kind, entry: Entry, form: Form) -> bytes:
     """A served entry in protobuf, without the envelope. It is encoded once for all gets, lists and watches."""
     name = 'protobuf/metadata' if form.transform else 'protobuf'
-    return entry.view(name, lambda entry: protoencode.message(shown(served_obj(kind, entry), form)))
+    return entry.view(
+        name, lambda entry: protoencode.message(shown(served_obj(kind, entry), form), kind.strategy.gates)
+    )
 
 
 def protobuf_body(kind: Kind, entry: Entry, form: Form) -> bytes:
@@ -94,15 +97,15 @@ def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
     form = ctx.form
     match form.transform:
         case '':
-            return Reply(dump(obj, form), status, form.content_type)
+            return Reply(dump(obj, form, ctx.server.gates), status, form.content_type)
         case 'Table':
             include = table.check_include(text(ctx.info.query, 'includeObject'))
             meta = {'resourceVersion': rv} if (rv := obj['metadata'].get('resourceVersion')) else {}
             now = ctx.as_of or ctx.server.env.clock.wall()
             body = table.table(kind, [obj], now, include=include, meta=meta, version=form.version)
-            return Reply(dump(body, form), status, form.content_type)
+            return Reply(dump(body, form, ctx.server.gates), status, form.content_type)
         case transform if transform == PARTIAL:
-            return Reply(dump(shown(obj, form), form), status, form.content_type)
+            return Reply(dump(shown(obj, form), form, ctx.server.gates), status, form.content_type)
     raise NotAcceptable(f'you requested {PARTIAL_LIST}, but the requested object is not a list ({obj["kind"]})')
 
 
@@ -195,9 +198,9 @@ def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:
     form = error_form(ctx.raw.headers.get('Accept', '')) if reply.status >= HTTPStatus.BAD_REQUEST else ctx.form
     if form.media != JSON and body:
         obj = orjson.loads(body)
-        if protoencode.can_encode(obj.get('apiVersion', ''), obj.get('kind', '')):
+        if protoencode.can_encode(obj.get('apiVersion', ''), obj.get('kind', ''), ctx.server.gates):
             with contextlib.suppress(AttributeError, TypeError, ValueError):  # a webhook's details of wrong types
-                reply.body, reply.content_type = dump(obj, form), form.media
+                reply.body, reply.content_type = dump(obj, form, ctx.server.gates), form.media
 
 
 def _takes_gzip(ctx: Context) -> bool:

@@ -10,9 +10,10 @@ from kapi.crd.openapi import component_name, components
 from kapi.errors import BadRequest
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation
-from kapi.schemas.builtin import find
+from kapi.schemas.builtin import definitions
 from kapi.schemas.protobuf import decode
 from kapi.schemas.structural import Structural
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
@@ -20,7 +21,8 @@ from kcore.protobuf import ProtobufError
 
 
 class Schemas:
-    def __init__(self) -> None:
+    def __init__(self, gates: Gates = DEFAULT) -> None:
+        self.gates = gates
         self._custom: dict[tuple[str, str, str], Structural] = {}
 
     def add_custom(self, resource: Resource, schema: Structural) -> None:
@@ -34,7 +36,7 @@ class Schemas:
         return self._custom.get((resource.group, resource.version, resource.kind))
 
     def find(self, resource: Resource) -> builtin.Schema | None:
-        return find(resource.group, resource.version, resource.kind)
+        return definitions(self.gates).find(resource.group, resource.version, resource.kind)
 
     def node(self, resource: Resource) -> Node:
         """The structural schema, `ANY` where none is known."""
@@ -65,7 +67,7 @@ class Schemas:
     def decode_protobuf(self, data: bytes) -> Obj:
         """Decode a protobuf body, which names its own type. Raises BadRequest."""
         try:
-            return decode(data)
+            return decode(data, gates=self.gates)
         except ProtobufError as e:
             raise BadRequest(str(e)) from e
 
@@ -87,4 +89,6 @@ class Schemas:
         """The component schemas of a kind and of its list."""
         r = kind.resource
         own = self.custom(r)
-        return builtin.components(r.group, r.version, [r.kind]) if own is None else components(kind, own.props)
+        return (
+            builtin.components(r.group, r.version, [r.kind], self.gates) if own is None else components(kind, own.props)
+        )

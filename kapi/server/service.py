@@ -80,7 +80,7 @@ class ApiServer(Services):
         self.cache = Cache(current, env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache, storage)
         self.catalog = Catalog((k for k in (*stored, *kinds.VIRTUAL) if not k.gate or gates.is_open(k.gate)), gates)
-        self.schemas = Schemas()
+        self.schemas = Schemas(gates)
         self.rbac = Rbac(self.cache)
         access = config.authorization_webhook_config_file
         self._access = from_kubeconfig(access, env) if access is not None else None

@@ -53,12 +53,12 @@ async def now_running(cluster: Cluster) -> dict[str, tuple]:
 
 @pytest.mark.kubeling
 @pytest.mark.parametrize(
-    ('release', 'keep'),
-    [('0.1.0', False), ('0.2.0', False), ('0.2.0', True)],
+    ('release', 'keep', 'kubernetes'),
+    [('0.1.0', False, '1.33'), ('0.2.0', False, '1.37'), ('0.2.0', True, '1.33')],
     ids=['0.1.0', '0.2.0 on one machine', '0.2.0 on several machines'],
 )
-async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(release, keep):
-    async with Cluster(nodes=1, settings={'api': {'keep_stored_templates': keep}}) as cluster:
+async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(release, keep, kubernetes):
+    async with Cluster(nodes=1, kubernetes=kubernetes, settings={'api': {'keep_stored_templates': keep}}) as cluster:
         await upgrade(cluster, release)
         before = await now_running(cluster)
         stored = running(map(orjson.loads, STORED[release].values()))

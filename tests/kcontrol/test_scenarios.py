@@ -122,7 +122,7 @@ async def test_a_revision_is_served_in_the_bytes_that_kubectl_compares(admin, co
         return body.partition(b'"data":')[2]
 
     assert (await until(served)).startswith(
-        b'{"spec":{"template":{"$patch":"replace","metadata":{"creationTimestamp":null,"labels":{"app":"x"}},'
+        b'{"spec":{"template":{"$patch":"replace","metadata":{"labels":{"app":"x"}},'
         b'"spec":{"containers":[{"command":["a \\u0026\\u0026 b"],"image":"x","imagePullPolicy":"Always","name":"c",'
         b'"resources":{},'
     )

@@ -116,7 +116,8 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         _names(status['acceptedNames'])
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        yield from schema_errors(spec_of(new).get('versions') or [], spec_of(old or {}).get('versions') or [])
+        versions, before = (spec_of(crd).get('versions') or [] for crd in (new, old or {}))
+        yield from schema_errors(versions, before, self.gates)
         yield from super().validate(new, old)
         yield from _stored(new)
 

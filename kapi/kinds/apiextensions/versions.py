@@ -16,6 +16,7 @@ from kapi.kinds.field import Field
 from kapi.registry.broken import too_many
 from kapi.registry.strategy import Invalid
 from kapi.schemas.structural import Props
+from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
 
@@ -124,7 +125,7 @@ def _selectable(fields: Field, props: Props) -> None:
         fields.report(too_many(fields.path, len(seen), SELECTABLE_FIELDS_MAX))
 
 
-def schema_errors(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
+def schema_errors(versions: list[Obj], before: list[Obj], gates: Gates) -> Iterator[Invalid]:
     """The errors in the versions' schemas.
 
     An error that a schema of the stored versions (`before`) has too is tolerated, even if its rule has moved.
@@ -133,7 +134,7 @@ def schema_errors(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
     stored = {text for _, props, _ in known for text in expressions_of(props)}
 
     def errors(at: str, props: Props, has_status: bool) -> dict[Invalid, tuple[str, str]]:
-        found = check_schema(props, at, has_status=has_status, stored=stored)
+        found = check_schema(props, at, has_status=has_status, stored=stored, gates=gates)
         return {e: (_RULE_NUMBER.sub('', e.field.removeprefix(at)), e.message.replace(at, '')) for e in found}
 
     spared = cache(lambda: {gist for schema in known for gist in errors(*schema).values()})

@@ -99,7 +99,8 @@ def _taints(taints: Field) -> None:
 
 def _annotated_taints(notes: Field) -> None:
     try:
-        node, _ = conform({'spec': {'taints': orjson.loads(notes.get(_TAINTS))}}, schema_for(gvk.NODES), 'Ignore')
+        spec = {'taints': orjson.loads(notes.get(_TAINTS))}
+        node, _ = conform({'spec': spec}, schema_for(gvk.NODES, notes.gates), 'Ignore')
     except (orjson.JSONDecodeError, DecodeError) as error:
         notes.holding(_TAINTS).invalid(str(error))
     else:

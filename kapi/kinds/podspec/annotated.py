@@ -65,7 +65,7 @@ def _tolerations(notes: Field) -> None:
     """Validate the old tolerations annotation, though no component reads it any more."""
     try:
         spec = {'tolerations': orjson.loads(notes.get(_TOLERATIONS))}
-        pod, _ = conform({'spec': spec}, schema_for(PODS), 'Ignore')
+        pod, _ = conform({'spec': spec}, schema_for(PODS, notes.gates), 'Ignore')
     except (orjson.JSONDecodeError, DecodeError) as error:
         notes.holding(_TOLERATIONS).invalid(str(error))
     else:

@@ -167,7 +167,7 @@ def _fields(data: bytes, media: str) -> tuple[Obj, list[str]]:
         return {}, []
     if not isinstance(body, Pairs):
         return body, []
-    return orjson.loads(data), list(islice(structural.unknown(None, body, ''), STRICT_ERRORS_MAX))
+    return orjson.loads(data), list(islice(structural.duplicates(body), STRICT_ERRORS_MAX))
 
 
 def _parsed(data: bytes, form: type, go_type: str, prefix: str) -> Any:

@@ -26,6 +26,7 @@ from kapi.registry.listing import scope_of, settle
 from kapi.registry.options import ListOptions, list_options, text
 from kapi.registry.selection import Selection, select
 from kapi.schemas import protoencode
+from kapi.schemas.builtin import empty_metadata
 from kapi.server import audit, helm, websockets
 from kapi.server.context import Context
 from kapi.server.handlers.get import namespace_of
@@ -70,7 +71,9 @@ def _once(name: str, render: Render) -> View:
 
 def _notice(ctx: Context, kind: str, obj: Obj) -> bytes:
     """The frame of a bookmark or an error."""
-    return (protoencode.watch_frame if ctx.form.media == PROTOBUF else frame)(kind, dump(obj, ctx.form))
+    return (protoencode.watch_frame if ctx.form.media == PROTOBUF else frame)(
+        kind, dump(obj, ctx.form, ctx.server.gates)
+    )
 
 
 def view_of(ctx: Context, kind: Kind) -> View:
@@ -343,7 +346,7 @@ class _Stream:
 
     def _bookmark(self, rv: int, annotations: dict[str, str] | None) -> bytes:
         r = self.kind.resource
-        meta: Obj = {'resourceVersion': str(rv), 'creationTimestamp': None}
+        meta: Obj = {'resourceVersion': str(rv), **empty_metadata(self.ctx.server.gates)}
         if annotations:
             meta['annotations'] = annotations
         if self.ctx.form.transform == 'Table':

@@ -85,7 +85,7 @@ def test_a_wrong_type_is_always_refused_in_gos_words(body, text):
 
 def test_a_repeated_field_is_merged_into_its_first_occurrence():
     obj, _ = conform(parse_json(b'{"metadata":{"name":"x"},"metadata":null,"metadata":{"uid":"u"}}'), DEPLOYMENT)
-    assert obj['metadata'] == {'name': 'x', 'uid': 'u', 'creationTimestamp': None}
+    assert obj['metadata'] == {'name': 'x', 'uid': 'u'}
     with pytest.raises(DecodeError, match='cannot unmarshal number'):
         conform(parse_json(b'{"spec":{},"spec":{"replicas":-9223372036854775809}}'), DEPLOYMENT)
 

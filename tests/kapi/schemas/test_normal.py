@@ -15,6 +15,7 @@ from kapi.schemas.builtin import definitions, schema_for
 from kapi.schemas.normal import normalise
 from kapi.schemas.schema import Findings
 from kapi.storage.codec import clone
+from kcore.features.gates import gates_of
 from kcore.meta import gvk
 from tests.kapi.objects import value_of
 
@@ -42,7 +43,7 @@ FORMS = {
 
 @pytest.mark.parametrize(('name', 'given', 'normal'), FORMS.values(), ids=FORMS)
 def test_a_value_takes_the_form_that_go_writes(name, given, normal):
-    assert normalise(definitions().node(f'io.k8s.{name}'), made := clone(given))
+    assert normalise(definitions(gates_of('1.33')).node(f'io.k8s.{name}'), made := clone(given))
     assert orjson.dumps(made, option=orjson.OPT_SORT_KEYS) == orjson.dumps(normal, option=orjson.OPT_SORT_KEYS)
 
 
@@ -102,8 +103,8 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
     plain = {'kind': 'K', 'list': [one], 'map': {'a': one}, 'free': {**one, 'z': [1]}, 'inner': {**one, 'kind': 'I'}}
     for obj in (*variants(plain, random.Random(1), 400), {'inner': {**one, 'metadata': {'z': 1}}}):
         verdicts.add(clean := shape.is_clean(obj, defaulted=True))
-        structural.prune(props, settled := clone(obj), root=True)
-        structural.tidy(props, settled)
+        structural.prune(definitions().object_meta, props, settled := clone(obj), root=True)
+        structural.tidy(definitions().object_meta, props, settled)
         shape.default(settled)
         assert not clean or settled == obj
     assert verdicts == {True, False}

@@ -1,8 +1,14 @@
 """What kubectl reads in the component schemas."""
 
+from itertools import product
+
 from kapi.kinds import GOVERNING, KINDS, VIRTUAL
-from kapi.schemas import component_names, components, schema_for
+from kapi.schemas import builtin, component_names, components, schema_for
 from kapi.schemas.openapi import descriptions, reference, referred
+from kcore.features.gates import gates_of
+from kcore.features.table import RELEASES
+
+EVERY_RELEASE = [gates_of(f'1.{minor}') for minor in RELEASES]
 
 
 def test_every_schema_reference_resolves_within_the_components():
@@ -50,14 +56,14 @@ def test_every_kind_of_a_group_is_named():
 
 def test_every_description_belongs_to_a_real_field_and_the_main_fields_have_one():
     definitions = {}
-    for kind in (*KINDS, *GOVERNING, *VIRTUAL):
-        for name, schema in components(kind.resource.group, kind.resource.version).items():
+    for gates in EVERY_RELEASE:
+        for name, schema in builtin.definitions(gates).schemas.items():
             definitions.setdefault(name.rpartition('.')[2], {}).update(schema.get('properties', {}))
     for name, fields in descriptions().items():
         known = definitions[name] if name != '*' else {f for d in definitions.values() for f in d}
         assert [f for f in fields if f and f not in known] == [], name
     for name in ('PodSpec', 'ObjectMeta', 'ServiceSpec', 'DeploymentSpec'):
-        assert [f for f, schema in definitions[name].items() if 'description' not in schema] == [], name
+        assert [f for f in definitions[name] if f not in descriptions()[name] | descriptions()['*']] == [], name
     pod = components('', 'v1', ['Pod'])['io.k8s.api.core.v1.Pod']
     assert pod['description'].startswith('A group of containers')
     assert pod['properties']['spec']['allOf'] == [{'$ref': '#/components/schemas/io.k8s.api.core.v1.PodSpec'}]
@@ -65,8 +71,10 @@ def test_every_description_belongs_to_a_real_field_and_the_main_fields_have_one(
 
 def test_every_field_of_every_kind_has_a_description():
     definitions = {}
-    for kind in (*KINDS, *GOVERNING, *VIRTUAL):
-        definitions |= referred(reference(schema_for(kind.resource).root.name))
+    for gates, kind in product(EVERY_RELEASE, (*KINDS, *GOVERNING, *VIRTUAL)):
+        if not kind.gate or gates.is_open(kind.gate):
+            name = schema_for(kind.resource, gates).root.name
+            definitions |= {f'{gates.release} {n}': d for n, d in referred(reference(name), gates).items()}
     fields = [(name, f, shape) for name, d in definitions.items() for f, shape in d.get('properties', {}).items()]
-    assert len(fields) > 1900
+    assert len(fields) > 1900 * len(RELEASES)
     assert not [f'{name}.{field}' for name, field, shape in fields if not shape.get('description')]

@@ -18,6 +18,7 @@ from kapi.server.metrics import Metrics
 from kapi.storage.codec import encode
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.watchers import Watcher
+from kcore.features.gates import DEFAULT
 from kcore.meta.objects import Obj
 
 CM = '/api/v1/namespaces/default/configmaps'
@@ -209,6 +210,7 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
         cache=SimpleNamespace(revision=9, closing=False),
         fairness=fairness,
         faults=Faults(env.rng),
+        gates=DEFAULT,
     )
     transport = SimpleNamespace(abort=lambda: None, is_closing=lambda: False)
     ctx: Any = SimpleNamespace(

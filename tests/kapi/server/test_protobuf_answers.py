@@ -89,7 +89,7 @@ async def test_a_refusal_with_details_of_wrong_types_stays_json(world, api):
 
 async def test_a_change_is_encoded_once_for_all_watchers(api, monkeypatch):
     encoded, message = [], protoencode.message
-    monkeypatch.setattr(protoencode, 'message', lambda obj: encoded.append(obj) or message(obj))
+    monkeypatch.setattr(protoencode, 'message', lambda obj, gates: encoded.append(obj) or message(obj, gates))
     path = f'{api.base}{CM}?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=1'
     options = {'headers': {'Accept': PROTOBUF}}
     async with api.session.get(path, **options) as one, api.session.get(path, **options) as other:

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from kapi import app
 from kapi.app import run
 from kapi.config import ApiConfig
 from kapi.schemas import builtin
 from kcore.env import Env
+from kcore.features.gates import DEFAULT
 from kcore.tasks import BadSetting, until_signalled
 
 
@@ -78,8 +78,8 @@ async def test_a_bad_setting_ends_a_process_without_a_traceback(capsys: Any) -> 
 async def test_a_server_without_a_sound_schema_file_does_not_start(authority, tmp_path, monkeypatch, content):
     (tmp_path / 'releases').mkdir()
     if content is not None:
-        (tmp_path / 'releases' / f'{builtin.RELEASE}.json.gz').write_bytes(content)
+        (tmp_path / 'releases' / f'{DEFAULT.release}.json.gz').write_bytes(content)
     monkeypatch.setattr(builtin, 'resources', SimpleNamespace(files=lambda _: tmp_path))
-    monkeypatch.setattr(app, 'definitions', builtin.definitions.__wrapped__)
+    monkeypatch.setattr(builtin, '_read', builtin._read.__wrapped__)
     with pytest.raises(BadSetting, match='reinstall Kubeling'):
         await run(settings(authority), Env.real(), lambda: pytest.fail('the server reported ready'))
