@@ -5,6 +5,7 @@ Agents, leases and controllers have levels of their own, so that no flood of ord
 
 from __future__ import annotations
 
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
 AUTOUPDATE = 'apf.kubernetes.io/autoupdate-spec'
@@ -109,3 +110,9 @@ SCHEMAS: tuple[Obj, ...] = (
     _schema('global-default', 'global-default', 9900, 'ByUser', _rule(list(_EVERYBODY), _ALL, paths=_PATHS)),
     _schema('catch-all', 'catch-all', 10000, 'ByUser', _rule(list(_EVERYBODY), _ALL, paths=_PATHS)),
 )  # fmt: skip
+
+
+def retired(gates: Gates) -> tuple[str, ...]:
+    """The names of the schemas that only earlier releases have."""
+    is_retired = gates.is_open('leader election by Endpoints has no flow schemas')
+    return ('endpoint-controller', 'workload-leader-election') if is_retired else ()

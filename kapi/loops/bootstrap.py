@@ -27,7 +27,7 @@ from kapi.loops.triggers import every
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.own import OwnWrites
 from kcore.contracts.tokensecrets import SINCE, TRACKING, day
-from kcore.meta.objects import Obj, name_of, set_condition, status_of
+from kcore.meta.objects import Obj, annotations_of, name_of, set_condition, status_of
 
 log = structlog.get_logger('kapi.bootstrap')
 
@@ -73,7 +73,7 @@ class Defaults:
             writers = {policy.METRICS_READER: own.of_additions()}
             writes = (
                 writers.get(name_of(o), own).reconcile(RBAC_KINDS[o['kind']], o, complete)
-                for o in policy.default_objects()
+                for o in policy.default_objects(own.gates)
             )
             reader = {'metadata': {'name': policy.METRICS_READER}}
             self.policy_is_complete = await _attempt(*writes, own.of_additions().adopt(clusterrole.KIND, reader))
@@ -99,7 +99,15 @@ async def ensure_flows(own: OwnWrites) -> None:
     Levels come first, so that no schema refers to a missing one.
     """
     await _attempt(*(own.reconcile(prioritylevelconfiguration.KIND, o, updated) for o in flow_defaults.LEVELS))
-    await _attempt(*(own.reconcile(flowschema.KIND, o, updated) for o in flow_defaults.SCHEMAS))
+    await _attempt(*(_ensure_schema(own, o) for o in flow_defaults.SCHEMAS))
+
+
+async def _ensure_schema(own: OwnWrites, wanted: Obj) -> None:
+    """Write a default FlowSchema. One of an earlier release is deleted, unless an administrator has taken it over."""
+    if name_of(wanted) not in flow_defaults.retired(own.gates):
+        await own.reconcile(flowschema.KIND, wanted, updated)
+    elif annotations_of(own.cached(flowschema.KIND, wanted) or {}).get(flow_defaults.AUTOUPDATE) == 'true':
+        await own.delete(flowschema.KIND, wanted)
 
 
 async def _ensure_range(own: OwnWrites, cidr: str) -> None:

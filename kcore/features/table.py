@@ -27,7 +27,10 @@ class Gate(NamedTuple):
 GATES = {
     'AtomicWriteVolumeUserFields': Gate(None),
     'ClearingNominatedNodeNameAfterBinding': Gate(35, (34, None)),
+    'ClusterTrustBundle': Gate(37),
     'ClusterTrustBundleProjection': Gate(None),
+    'ComponentFlagz': Gate(36, (36, None)),
+    'ComponentStatusz': Gate(36, (36, None)),
     'ContainerRestartRules': Gate(35, (34, None)),
     'ContainerStopSignals': Gate(None),
     'CoordinatedLeaderElection': Gate(None),
@@ -75,6 +78,7 @@ GATES = {
     'MutableSchedulingDirectivesForSuspendedJobs': Gate(36, (35, None)),
     'NodeDeclaredFeatures': Gate(36, (35, 36)),
     'PersistentVolumeClaimUnusedSinceTime': Gate(37, (36, None)),
+    'PodCertificateRequest': Gate(37),
     'PodLevelResources': Gate(34, (33, None)),
     'PodLevelResourcesFixDefaulting': Gate(37, (37, None)),
     'PodLevelResourcesFixKubeletQOSClass': Gate(37),
@@ -99,6 +103,15 @@ RULES: dict[str, Gate] = {
     # Objects and their encoding.
     'empty creationTimestamp is omitted': Gate(34),
     # Default objects.
+    'leader election by Endpoints has no flow schemas': Gate(34),
+    'monitoring may read the metrics of nodes': Gate(34),
+    'the role of nodes covers service accounts': Gate(34),
+    'default roles cover events.k8s.io': Gate(35),
+    'leaders are elected by leases alone': Gate(35),
+    'the role of StatefulSets ends with events': Gate(35),
+    'the protection of claims may write their status': Gate(36),
+    'volume controllers read no Services': Gate(36),
+    'the node controller may read leases': Gate(37),
     # Validation, defaults and warnings.
     'a CronJob defaults the status of pod conditions': Gate(34),
     'a resize may lower a memory limit': Gate(34),

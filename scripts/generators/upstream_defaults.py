@@ -1,9 +1,13 @@
-"""Record the default objects of a new Kubernetes cluster, for `tests/kapi/loops/test_defaults.py`.
+"""Record the default objects of a release of Kubernetes, for `tests/kapi/loops/test_defaults.py`.
 
-Start etcd and kube-apiserver alone (conda-forge has both) with `--authorization-mode Node,RBAC`. Then:
+    python -m scripts.generators.upstream_defaults RELEASE FILE...
+
+Each file is a List in JSON or YAML. The roles and bindings are in the source tree, in
+plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata (without `cluster-roles-featuregates.yaml`). A kube-apiserver
+that runs alone with `--authorization-mode Node,RBAC` gives all objects:
 
     kubectl get -A -o json clusterroles,clusterrolebindings,roles,rolebindings,priorityclasses,\\
-    flowschemas,prioritylevelconfigurations | python scripts/generators/upstream_defaults.py
+    flowschemas,prioritylevelconfigurations
 """
 
 import gzip
@@ -12,7 +16,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-TARGET = Path(__file__).parents[2] / 'tests/kapi/loops/upstream_defaults.json.gz'
+import yaml
+
+TARGET = Path(__file__).parents[2] / 'tests/kapi/loops/upstream_defaults'
 METADATA = ('namespace', 'name', 'labels', 'annotations')
 
 
@@ -23,5 +29,6 @@ def comparable(obj: dict[str, Any]) -> dict[str, Any]:
 
 
 if __name__ == '__main__':
-    objects = [comparable(obj) for obj in json.load(sys.stdin)['items']]
-    TARGET.write_bytes(gzip.compress(json.dumps(objects, sort_keys=True).encode(), mtime=0))
+    _, release, *files = sys.argv
+    objects = [comparable(obj) for file in files for obj in yaml.safe_load(Path(file).read_bytes())['items']]
+    (TARGET / f'{release}.json.gz').write_bytes(gzip.compress(json.dumps(objects, sort_keys=True).encode(), mtime=0))

@@ -1,4 +1,4 @@
-# The default roles of Kubernetes 1.33 for its controllers' service accounts. kapi/authz/policy.py describes the format.
+# The default roles of Kubernetes for its controllers' service accounts. kapi/authz/policy.py describes the format.
 system:controller:attachdetach-controller:
   subjects: [ServiceAccount/attachdetach-controller]
   rules:
@@ -58,6 +58,19 @@ system:controller:deployment-controller:
        [replicasets]}
     - {verbs: [get, list, update, watch], apiGroups: [''], resources: [pods]}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
+system:controller:device-taint-eviction-controller:
+  if: DRADeviceTaints
+  subjects: [ServiceAccount/device-taint-eviction-controller]
+  rules:
+    - {verbs: [delete, get, list, watch], apiGroups: [''], resources: [pods]}
+    - {verbs: [patch, update], apiGroups: [''], resources: [pods/status]}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources: [resourceclaims]}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources: [resourceslices]}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources: [deviceclasses]}
+    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
+    - {verbs: [patch, update], apiGroups: [resource.k8s.io], resources: [devicetaintrules/status],
+       if: DRADeviceTaintRules}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources: [devicetaintrules], if: DRADeviceTaintRules}
 system:controller:disruption-controller:
   subjects: [ServiceAccount/disruption-controller]
   rules:
@@ -106,7 +119,7 @@ system:controller:expand-controller:
     - {verbs: [patch, update], apiGroups: [''], resources: [persistentvolumeclaims/status]}
     - {verbs: [get, list, watch], apiGroups: [''], resources: [persistentvolumeclaims]}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
-    - {verbs: [get], apiGroups: [''], resources: [services]}
+    - {verbs: [get], apiGroups: [''], resources: [services], unless: volume controllers read no Services}
 system:controller:generic-garbage-collector:
   subjects: [ServiceAccount/generic-garbage-collector]
   rules:
@@ -131,6 +144,14 @@ system:controller:job-controller:
     - {verbs: [update], apiGroups: [batch], resources: [jobs/finalizers]}
     - {verbs: [create, delete, list, patch, watch], apiGroups: [''], resources: [pods]}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
+system:controller:kube-apiserver-serving-clustertrustbundle-publisher:
+  if: ClusterTrustBundle
+  subjects: [ServiceAccount/kube-apiserver-serving-clustertrustbundle-publisher]
+  rules:
+    - {verbs: [attest], apiGroups: [certificates.k8s.io], resources: [signers], resourceNames:
+       [kubernetes.io/kube-apiserver-serving]}
+    - {verbs: [create, delete, list, update, watch], apiGroups: [certificates.k8s.io], resources: [clustertrustbundles]}
+    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
 system:controller:legacy-service-account-token-cleaner:
   subjects: [ServiceAccount/legacy-service-account-token-cleaner]
   rules:
@@ -150,6 +171,8 @@ system:controller:node-controller:
     - {verbs: [patch, update], apiGroups: [''], resources: [nodes/status]}
     - {verbs: [patch, update], apiGroups: [''], resources: [pods/status]}
     - {verbs: [delete, get, list, watch], apiGroups: [''], resources: [pods]}
+    - {verbs: [get, list, watch], apiGroups: [coordination.k8s.io], resources: [leases],
+       if: the node controller may read leases}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
 system:controller:persistent-volume-binder:
   subjects: [ServiceAccount/persistent-volume-binder]
@@ -163,13 +186,18 @@ system:controller:persistent-volume-binder:
     - {verbs: [list, watch], apiGroups: [''], resources: [nodes]}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
     - {verbs: [watch], apiGroups: [''], resources: [events]}
-    - {verbs: [get], apiGroups: [''], resources: [services]}
+    - {verbs: [get], apiGroups: [''], resources: [services], unless: volume controllers read no Services}
 system:controller:pod-garbage-collector:
   subjects: [ServiceAccount/pod-garbage-collector]
   rules:
     - {verbs: [delete, list, watch], apiGroups: [''], resources: [pods]}
     - {verbs: [get, list, watch], apiGroups: [''], resources: [nodes]}
     - {verbs: [patch], apiGroups: [''], resources: [pods/status]}
+system:controller:podcertificaterequestcleaner:
+  if: PodCertificateRequest
+  subjects: [ServiceAccount/podcertificaterequestcleaner]
+  rules:
+    - {verbs: [delete, get, list, watch], apiGroups: [certificates.k8s.io], resources: [podcertificaterequests]}
 system:controller:pv-protection-controller:
   subjects: [ServiceAccount/pv-protection-controller]
   rules:
@@ -179,6 +207,8 @@ system:controller:pvc-protection-controller:
   subjects: [ServiceAccount/pvc-protection-controller]
   rules:
     - {verbs: [get, list, update, watch], apiGroups: [''], resources: [persistentvolumeclaims]}
+    - {verbs: [update], apiGroups: [''], resources: [persistentvolumeclaims/status],
+       if: the protection of claims may write their status}
     - {verbs: [get, list, watch], apiGroups: [''], resources: [pods]}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
 system:controller:replicaset-controller:
@@ -197,6 +227,18 @@ system:controller:replication-controller:
     - {verbs: [update], apiGroups: [''], resources: [replicationcontrollers/finalizers]}
     - {verbs: [create, delete, list, patch, watch], apiGroups: [''], resources: [pods]}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
+system:controller:resource-claim-controller:
+  if: DynamicResourceAllocation
+  subjects: [ServiceAccount/resource-claim-controller]
+  rules:
+    - {verbs: [get, list, watch], apiGroups: [''], resources: [pods]}
+    - {verbs: [update], apiGroups: [''], resources: [pods/finalizers]}
+    - {verbs: [create, delete, get, list, watch], apiGroups: [resource.k8s.io], resources: [resourceclaims]}
+    - {verbs: [patch, update], apiGroups: [resource.k8s.io], resources: [resourceclaims, resourceclaims/status]}
+    - {verbs: [patch, update], apiGroups: [''], resources: [pods/status]}
+    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
+    - {verbs: [patch, update], apiGroups: [resource.k8s.io], resources: [resourceclaims/binding],
+       if: DRAResourceClaimGranularStatusAuthorization}
 system:controller:resourcequota-controller:
   subjects: [ServiceAccount/resourcequota-controller]
   rules:
@@ -252,9 +294,20 @@ system:controller:statefulset-controller:
     - {verbs: [create, delete, get, patch, update], apiGroups: [''], resources: [pods]}
     - {verbs: [create, delete, get, list, patch, update, watch], apiGroups: [apps], resources: [controllerrevisions]}
     - {verbs: [create, get, list, watch], apiGroups: [''], resources: [persistentvolumeclaims]}
-    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
+    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events],
+       unless: the role of StatefulSets ends with events}
     - {verbs: [delete, update], apiGroups: [''], resources: [persistentvolumeclaims]}
     - {verbs: [update], apiGroups: [''], resources: [pods/finalizers]}
+    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events],
+       if: the role of StatefulSets ends with events}
+system:controller:storage-version-migrator-controller:
+  if: StorageVersionMigrator
+  subjects: [ServiceAccount/storage-version-migrator-controller]
+  rules:
+    - {verbs: [list, patch], apiGroups: ['*'], resources: ['*']}
+    - {verbs: [get], apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions]}
+    - {verbs: [patch], apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions/status]}
+    - {verbs: [update], apiGroups: [storagemigration.k8s.io], resources: [storageversionmigrations/status]}
 system:controller:ttl-after-finished-controller:
   subjects: [ServiceAccount/ttl-after-finished-controller]
   rules:
@@ -271,6 +324,14 @@ system:controller:validatingadmissionpolicy-status-controller:
     - {verbs: [get, list, watch], apiGroups: [admissionregistration.k8s.io], resources: [validatingadmissionpolicies]}
     - {verbs: [get, patch, update], apiGroups: [admissionregistration.k8s.io], resources:
        [validatingadmissionpolicies/status]}
+    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
+system:controller:volumeattributesclass-protection-controller:
+  if: VolumeAttributesClass
+  subjects: [ServiceAccount/volumeattributesclass-protection-controller]
+  rules:
+    - {verbs: [get, list, watch], apiGroups: [''], resources: [persistentvolumeclaims]}
+    - {verbs: [get, list, watch], apiGroups: [''], resources: [persistentvolumes]}
+    - {verbs: [get, list, update, watch], apiGroups: [storage.k8s.io], resources: [volumeattributesclasses]}
     - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io], resources: [events]}
 kube-public/system:controller:bootstrap-signer:
   subjects: [ServiceAccount/bootstrap-signer]

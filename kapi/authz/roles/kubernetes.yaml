@@ -1,4 +1,4 @@
-# The default roles of Kubernetes 1.33 for users and components. kapi/authz/policy.py describes the format.
+# The default roles of Kubernetes for users and components. kapi/authz/policy.py describes the format.
 admin:
   aggregated: true
 cluster-admin:
@@ -24,10 +24,13 @@ system:aggregate-to-edit:
     - {verbs: [create, delete, deletecollection, patch, update], apiGroups: [''], resources: [pods, pods/attach,
        pods/exec, pods/portforward, pods/proxy]}
     - {verbs: [create], apiGroups: [''], resources: [pods/eviction]}
-    - {verbs: [create, delete, deletecollection, patch, update], apiGroups: [''], resources: [configmaps, events,
+    - {verbs: [create, delete, deletecollection, patch, update], apiGroups: [''], resources: [configmaps,
+       events unless default roles cover events.k8s.io,
        persistentvolumeclaims, replicationcontrollers, replicationcontrollers/scale, secrets, serviceaccounts, services,
        services/proxy]}
     - {verbs: [create], apiGroups: [''], resources: [serviceaccounts/token]}
+    - {verbs: [create, delete, deletecollection, patch, update], apiGroups: ['', events.k8s.io], resources: [events],
+       if: default roles cover events.k8s.io}
     - {verbs: [create, delete, deletecollection, patch, update], apiGroups: [apps], resources: [daemonsets, deployments,
        deployments/rollback, deployments/scale, replicasets, replicasets/scale, statefulsets, statefulsets/scale]}
     - {verbs: [create, delete, deletecollection, patch, update], apiGroups: [autoscaling], resources:
@@ -41,15 +44,20 @@ system:aggregate-to-edit:
        networkpolicies]}
     - {verbs: [create, delete, deletecollection, get, list, patch, update, watch], apiGroups: [coordination.k8s.io],
        resources: [leases]}
+    - {verbs: [create, delete, deletecollection, patch, update], apiGroups: [resource.k8s.io], resources:
+       [resourceclaims, resourceclaimtemplates], if: DynamicResourceAllocation}
 system:aggregate-to-view:
   aggregateTo: [view]
   rules:
     - {verbs: [get, list, watch], apiGroups: [''], resources: [configmaps, endpoints, persistentvolumeclaims,
        persistentvolumeclaims/status, pods, replicationcontrollers, replicationcontrollers/scale, serviceaccounts,
        services, services/status]}
-    - {verbs: [get, list, watch], apiGroups: [''], resources: [bindings, events, limitranges, namespaces/status,
-       pods/log, pods/status, replicationcontrollers/status, resourcequotas, resourcequotas/status]}
+    - {verbs: [get, list, watch], apiGroups: [''], resources: [bindings,
+       events unless default roles cover events.k8s.io, limitranges, namespaces/status, pods/log, pods/status,
+       replicationcontrollers/status, resourcequotas, resourcequotas/status]}
     - {verbs: [get, list, watch], apiGroups: [''], resources: [namespaces]}
+    - {verbs: [get, list, watch], apiGroups: ['', events.k8s.io], resources: [events],
+       if: default roles cover events.k8s.io}
     - {verbs: [get, list, watch], apiGroups: [discovery.k8s.io], resources: [endpointslices]}
     - {verbs: [get, list, watch], apiGroups: [apps], resources: [controllerrevisions, daemonsets, daemonsets/status,
        deployments, deployments/scale, deployments/status, replicasets, replicasets/scale, replicasets/status,
@@ -63,6 +71,8 @@ system:aggregate-to-view:
     - {verbs: [get, list, watch], apiGroups: [policy], resources: [poddisruptionbudgets, poddisruptionbudgets/status]}
     - {verbs: [get, list, watch], apiGroups: [networking.k8s.io], resources: [ingresses, ingresses/status,
        networkpolicies]}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources:
+       [resourceclaims, resourceclaims/status, resourceclaimtemplates], if: DynamicResourceAllocation}
 system:auth-delegator:
   rules:
     - {verbs: [create], apiGroups: [authentication.k8s.io], resources: [tokenreviews]}
@@ -95,6 +105,11 @@ system:certificates.k8s.io:legacy-unknown-approver:
   rules:
     - {verbs: [approve], apiGroups: [certificates.k8s.io], resources: [signers], resourceNames:
        [kubernetes.io/legacy-unknown]}
+system:cluster-trust-bundle-discovery:
+  if: ClusterTrustBundle
+  subjects: ['Group/system:serviceaccounts']
+  rules:
+    - {verbs: [get, list, watch], apiGroups: [certificates.k8s.io], resources: [clustertrustbundles]}
 system:discovery:
   subjects: ['Group/system:authenticated']
   rules:
@@ -151,6 +166,19 @@ system:kube-scheduler:
     - {verbs: [get, list, watch], apiGroups: [''], resources: [namespaces]}
     - {verbs: [get, list, watch], apiGroups: [storage.k8s.io], resources: [csidrivers]}
     - {verbs: [get, list, watch], apiGroups: [storage.k8s.io], resources: [csistoragecapacities]}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources: [deviceclasses],
+       if: DynamicResourceAllocation}
+    - {verbs: [get, list, patch, update, watch], apiGroups: [resource.k8s.io], resources: [resourceclaims],
+       if: DynamicResourceAllocation}
+    - {verbs: [get, list, patch, update, watch], apiGroups: [resource.k8s.io], resources: [resourceclaims/status],
+       if: DynamicResourceAllocation}
+    - {verbs: [update], apiGroups: [''], resources: [pods/finalizers], if: DynamicResourceAllocation}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources: [resourceslices],
+       if: DynamicResourceAllocation}
+    - {verbs: [create, delete], apiGroups: [resource.k8s.io], resources: [resourceclaims], if: DRAExtendedResource}
+    - {verbs: [get, list, watch], apiGroups: [resource.k8s.io], resources: [devicetaintrules], if: DRADeviceTaintRules}
+    - {verbs: [patch, update], apiGroups: [resource.k8s.io], resources: [resourceclaims/binding],
+       if: DRAResourceClaimGranularStatusAuthorization}
 system:kubelet-api-admin:
   rules:
     - {verbs: [get, list, watch], apiGroups: [''], resources: [nodes]}
@@ -160,8 +188,9 @@ system:kubelet-api-admin:
 system:monitoring:
   subjects: ['Group/system:monitoring']
   rules:
-    - {verbs: [get], nonResourceURLs: [/healthz, /healthz/*, /livez, /livez/*, /metrics, /metrics/slis, /readyz,
-       /readyz/*]}
+    - {verbs: [get], nonResourceURLs: [/flagz if ComponentFlagz, /healthz, /healthz/*, /livez, /livez/*, /metrics,
+       /metrics/slis, /readyz, /readyz/*, /statusz if ComponentStatusz]}
+    - {verbs: [get], apiGroups: [''], resources: [nodes/metrics], if: monitoring may read the metrics of nodes}
 system:node:
   subjects: []
   rules:
@@ -171,7 +200,8 @@ system:node:
     - {verbs: [create, get, list, watch], apiGroups: [''], resources: [nodes]}
     - {verbs: [patch, update], apiGroups: [''], resources: [nodes/status]}
     - {verbs: [patch, update], apiGroups: [''], resources: [nodes]}
-    - {verbs: [create, patch, update], apiGroups: [''], resources: [events]}
+    - {verbs: [create, patch, update], apiGroups: ['', events.k8s.io if default roles cover events.k8s.io],
+       resources: [events]}
     - {verbs: [get, list, watch], apiGroups: [''], resources: [pods]}
     - {verbs: [create, delete], apiGroups: [''], resources: [pods]}
     - {verbs: [patch, update], apiGroups: [''], resources: [pods/status]}
@@ -187,6 +217,14 @@ system:node:
     - {verbs: [get, list, watch], apiGroups: [storage.k8s.io], resources: [csidrivers]}
     - {verbs: [create, delete, get, patch, update], apiGroups: [storage.k8s.io], resources: [csinodes]}
     - {verbs: [get, list, watch], apiGroups: [node.k8s.io], resources: [runtimeclasses]}
+    - {verbs: [get], apiGroups: [resource.k8s.io], resources: [resourceclaims], if: DynamicResourceAllocation}
+    - {verbs: [deletecollection], apiGroups: [resource.k8s.io], resources: [resourceslices],
+       if: DynamicResourceAllocation}
+    - {verbs: [get, list, watch], apiGroups: [certificates.k8s.io], resources: [clustertrustbundles],
+       if: ClusterTrustBundle}
+    - {verbs: [get], apiGroups: [''], resources: [serviceaccounts], if: the role of nodes covers service accounts}
+    - {verbs: [create, get, list, watch], apiGroups: [certificates.k8s.io], resources: [podcertificaterequests],
+       if: PodCertificateRequest}
 system:node-bootstrapper:
   rules:
     - {verbs: [create, get, list, watch], apiGroups: [certificates.k8s.io], resources: [certificatesigningrequests]}
@@ -238,14 +276,16 @@ kube-system/system::leader-locking-kube-controller-manager:
   subjects: ['User/system:kube-controller-manager', ServiceAccount/kube-controller-manager,
        ServiceAccount/leader-election-controller]
   rules:
-    - {verbs: [watch], apiGroups: [''], resources: [configmaps]}
-    - {verbs: [get, update], apiGroups: [''], resources: [configmaps], resourceNames: [kube-controller-manager]}
+    - {verbs: [watch], apiGroups: [''], resources: [configmaps], unless: leaders are elected by leases alone}
+    - {verbs: [get, update], apiGroups: [''], resources: [configmaps], resourceNames: [kube-controller-manager],
+       unless: leaders are elected by leases alone}
     - {verbs: [create, get, list, update, watch], apiGroups: [coordination.k8s.io], resources: [leases]}
     - {verbs: [create, get, list, update, watch], apiGroups: [coordination.k8s.io], resources: [leasecandidates]}
 kube-system/system::leader-locking-kube-scheduler:
   subjects: ['User/system:kube-scheduler', ServiceAccount/kube-scheduler]
   rules:
-    - {verbs: [watch], apiGroups: [''], resources: [configmaps]}
-    - {verbs: [get, update], apiGroups: [''], resources: [configmaps], resourceNames: [kube-scheduler]}
+    - {verbs: [watch], apiGroups: [''], resources: [configmaps], unless: leaders are elected by leases alone}
+    - {verbs: [get, update], apiGroups: [''], resources: [configmaps], resourceNames: [kube-scheduler],
+       unless: leaders are elected by leases alone}
     - {verbs: [create, get, list, update, watch], apiGroups: [coordination.k8s.io], resources: [leases]}
     - {verbs: [create, get, list, update, watch], apiGroups: [coordination.k8s.io], resources: [leasecandidates]}

@@ -86,7 +86,7 @@ def _replaced_by(ctx: Context, kind: Kind, stored: Obj) -> Obj | None:
     if not mark:
         return None
     known = [obj for name in ctx.server.config.chosen_addons for obj in addons.objects(name)]
-    known += [obj for obj in policy.default_objects() if name_of(obj) == policy.METRICS_READER]
+    known += [obj for obj in policy.default_objects(ctx.server.gates) if name_of(obj) == policy.METRICS_READER]
     found = next((obj for obj in known if (obj['kind'], key_of(obj)) == (stored['kind'], key_of(stored))), None)
     if found is None:
         return None

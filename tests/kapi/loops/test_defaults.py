@@ -1,4 +1,7 @@
-"""The default objects, against those that kube-apiserver 1.33.4 created (`scripts/generators/upstream_defaults.py`)."""
+"""The default objects, against those that `scripts/generators/upstream_defaults.py` recorded.
+
+Those of 1.33 are from a running kube-apiserver. Those of 1.34 to 1.36 are the roles and bindings in the source tree.
+"""
 
 from __future__ import annotations
 
@@ -35,18 +38,40 @@ ADDED = {
 """The default objects that upstream lacks, as docs/divergences.md declares them."""
 
 
-async def test_the_default_objects_equal_upstreams_rule_by_rule(world: Any, api: Any) -> None:
-    upstream = {(o['kind'], key_of(o)): o for o in json.loads(gzip.decompress(TARGET.read_bytes()))}
+@pytest.mark.parametrize('recorded', sorted(TARGET.iterdir()), ids=lambda path: path.name)
+async def test_the_default_objects_equal_upstreams_rule_by_rule(serve: Any, recorded: Path) -> None:
+    upstream = {(o['kind'], key_of(o)): o for o in json.loads(gzip.decompress(recorded.read_bytes()))}
     kinds = {kind for kind, _ in upstream}
     served: dict[tuple[str, str], Obj] = {}
-    for resource in (k.resource for k in world.server.catalog if k.resource.kind in kinds):
-        named = {'apiVersion': resource.api_version, 'kind': resource.kind}
-        items = (await api.get(resource.path())).json['items']
-        served |= {(resource.kind, key_of(o)): comparable(named | o) for o in items}
-    assert len(kinds) == 7
+    async with serve(kubernetes_version=recorded.name.removesuffix('.json.gz')) as world:
+        api = await world.user('admin', 'system:masters')
+        for resource in (k.resource for k in world.server.catalog if k.resource.kind in kinds):
+            named = {'apiVersion': resource.api_version, 'kind': resource.kind}
+            items = (await api.get(resource.path())).json['items']
+            served |= {(resource.kind, key_of(o)): comparable(named | o) for o in items}
     assert served.keys() == upstream.keys() | ADDED
     for key, obj in upstream.items():
         assert served[key] == obj
+
+
+async def test_a_later_release_adds_its_rights_and_removes_the_flow_schemas_that_nobody_took_over(
+    serve: Any, env: Any
+) -> None:
+    schemas, storage = '/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas', open_storage('memory://', env)
+    bundles = '/clusterrolebindings/system:cluster-trust-bundle-discovery'
+    async with serve(storage, kubernetes_version='1.33') as world:
+        api = await world.user('admin', 'system:masters')
+        taken = {'metadata': {'annotations': {'apf.kubernetes.io/autoupdate-spec': 'false'}}}
+        assert (await api.patch(f'{schemas}/endpoint-controller', taken)).status == 200
+        assert (await api.get(f'{schemas}/workload-leader-election')).status == 200
+        assert (await api.get(RBAC + bundles)).status == 404
+    async with serve(storage, kubernetes_version='1.37') as world:
+        api = await world.user('admin', 'system:masters')
+        assert (await api.get(f'{schemas}/endpoint-controller')).status == 200
+        assert (await api.get(f'{schemas}/workload-leader-election')).status == 404
+        assert (await api.get(RBAC + bundles)).status == 200
+        rules = (await api.get(f'{RBAC}/clusterroles/system:aggregate-to-edit')).json['rules']
+        assert rules[-1]['resources'] == ['resourceclaims', 'resourceclaimtemplates']
 
 
 async def test_a_second_start_writes_nothing(serve: Any, env: Any) -> None:
