@@ -4,6 +4,7 @@
 - `network` has HTTP and TLS.
 - `meta` is Kubernetes' API machinery, and `contracts` is what our components agree on.
 - `features` says what holds in each release of Kubernetes.
+- `allocator` finds the devices for ResourceClaims.
 - `cel` is the Common Expression Language, and `logql` is the query language of the log store.
 - Each file beside them is one small tool, such as `tasks`, `config` or `log`.
 """

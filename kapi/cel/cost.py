@@ -110,23 +110,27 @@ def _elements(a: _Value, b: _Value) -> Size | None:
     return None if a.elements is None or b.elements is None else a.elements | b.elements
 
 
-def estimate(tree: Typed, root: Decl) -> int:
-    """The most that an expression over `self` may cost."""
+def estimate(tree: Typed, root: Decl, *, rule: bool = True) -> int:
+    """The most that an expression over one variable may cost. Only a `rule` sizes computed elements like `self`."""
     try:
-        return _Estimate(root).of(tree).cost
+        return _Estimate(root, root if rule else _LOST).of(tree).cost
     except RecursionError:
         return ENDLESS
 
 
 class _Estimate:
-    def __init__(self, root: Decl) -> None:
-        self._root = root
+    def __init__(self, root: Decl, computed: Decl) -> None:
+        self._root, self._computed = root, computed
         self._bound: ChainMap[str, _Value] = ChainMap()
 
     def of(self, node: Typed) -> _Value:
         e, t = node.e, node.type
         if e.kind == 'loop':
             return self._optional_map(node) if e.word.startswith('opt') else self._loop(node)
+        if e.binds:
+            value = self.of(node.parts[0])
+            [result] = self._within({e.parts[1].word: value}, node.parts[1:])
+            return replace(result, cost=_total((value, result), _BASE['list']))
         given = list(map(self.of, node.parts))
         match e.kind:
             case 'literal':
@@ -150,7 +154,7 @@ class _Estimate:
 
     def _step(self, on: _Value, pick: Callable[[Decl], Decl | None]) -> Decl:
         """Follow a value's schema path by one step. For a computed value the path starts anew."""
-        return self._root if on.path is None else pick(on.path) or _LOST
+        return self._computed if on.path is None else pick(on.path) or _LOST
 
     def _within(self, names: dict[str, _Value], nodes: Sequence[Typed]) -> list[_Value]:
         self._bound = self._bound.new_child(names)
@@ -168,7 +172,8 @@ class _Estimate:
         over, start = map(self.of, node.parts[:2])
         value = _Value(1, over.type, path=self._step(over, lambda decl: decl.items))
         is_list = over.type.name == 'list'
-        key = replace(value, path=self._step(over, lambda decl: STRING if decl.kind == 'map' and not is_list else None))
+        keys = self._step(over, lambda decl: (decl.keys or STRING) if decl.kind == 'map' and not is_list else None)
+        key = replace(value, path=keys)
         variables = (value,) if is_list and len(node.e.bound) == 1 else (key, value)
         names = {RESULT: start, **dict(zip(node.e.bound, variables, strict=False))}
         condition, step, result = self._within(names, node.parts[2:])

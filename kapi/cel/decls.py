@@ -32,6 +32,8 @@ class Decl:
     """The type of a list's elements or a map's values."""
     properties: Mapping[str, Props] | None = None
     made: dict[str, Decl | None] = field(default_factory=dict, compare=False)
+    keys: Decl | None = None
+    """The type of a map's keys, if their length has a limit."""
 
     def child(self, name: str) -> Decl | None:
         """The declaration of a field. It is built on demand, because a rule on a large schema reads few fields."""

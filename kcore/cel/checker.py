@@ -60,6 +60,11 @@ class Checker:
         if e.kind == 'loop':
             node.type = self._optional_map(node) if e.word.startswith('opt') else self._loop(node)
             return node
+        if 'bindings' in self._libraries and e.binds:
+            value = self._of(e.parts[2])
+            node.parts = [value, *self._within({e.parts[1].word: value.type}, e.parts[3])]
+            node.type = node.parts[1].type
+            return node
         node.parts = list(map(self._of, e.parts))
         match e.kind:
             case 'literal':

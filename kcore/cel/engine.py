@@ -15,7 +15,7 @@ from kcore.cel.library.operators import has_key
 from kcore.cel.names import unescape
 from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
 from kcore.cel.prices import PRICES, TURNS
-from kcore.cel.values import NONE, TYPE_NAMES, EvalError, Maybe, NoOverload, UInt
+from kcore.cel.values import NONE, TYPE_NAMES, Domains, EvalError, Maybe, NoOverload, UInt
 
 CALL_COST_MAX = 1_000_000
 """The cost limit of one evaluation, in cel-go's units: 1 for an access or a simple call."""
@@ -97,6 +97,8 @@ def _compile(e: Expr) -> Step:
             return lambda f: _decide(f, parts, decisive=e.word == '||')
         case 'method' if e.word in {'or', 'orValue'} and len(parts) == 2:
             return _fallback(*parts, unwrap=e.word == 'orValue')
+        case 'method' if e.binds:
+            return _bind(e.parts[1].word, *parts[2:])
         case 'operator' if e.word == 'in' and _is_constant(e.parts[1]):
             return _call(e.function, parts, None)
     return _call(e.function, parts, PRICES.get(e.function))
@@ -162,6 +164,8 @@ def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
         if type(key) not in {int, UInt} and not (type(key) is float and key.is_integer()):
             raise NoOverload
         key, present, complaint = int(key), 0 <= key < len(on), 'index out of bounds'
+    elif type(on) is Domains and type(key) is str:
+        present, complaint = True, ''
     else:
         present, complaint = isinstance(on, Mapping) and has_key(key, on), 'no such key'
     if optional:
@@ -202,6 +206,26 @@ def _fallback(first: Step, second: Step, *, unwrap: bool) -> Step:
         if not maybe.present:
             return second(f)
         return maybe.value if unwrap else maybe
+
+    return run
+
+
+def _bind(name: str, value: Step, result: Step) -> Step:
+    """Compile `cel.bind`. An error in the value counts only if the result needs the value."""
+
+    def run(f: _Frame) -> Any:
+        outer, error = f.names, None
+        try:
+            bound = value(f)
+        except EvalError as e:
+            bound, error = _ABSENT, e
+        f.names = {**outer, name: bound}
+        try:
+            return result(f)
+        except EvalError as e:
+            raise error or e from None
+        finally:
+            f.names = outer
 
     return run
 

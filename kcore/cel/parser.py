@@ -65,6 +65,12 @@ class Expr:
             return self.word
         return '@in' if self.word == 'in' else f'_{self.word}_' if len(self.parts) == 2 else f'{self.word}_'
 
+    @property
+    def binds(self) -> bool:
+        """Whether this is the macro `cel.bind(name, value, result)`, which only device selectors have."""
+        named = [part.word for part in self.parts[:2] if part.kind == 'name']
+        return (self.kind, self.word, len(self.parts), len(named)) == ('method', 'bind', 4, 2) and named[0] == 'cel'
+
     def levels(self) -> Iterator[list[Expr]]:
         level = [self]
         while level:

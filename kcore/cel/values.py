@@ -74,6 +74,15 @@ class Unordered(list[Any]):  # noqa: PLW1641 — lists have no hash
         return identity([item.get(k) for k in self._keys] if self._keys and isinstance(item, dict) else item)
 
 
+class Domains(dict[str, dict[str, Any]]):
+    """A device's attributes or capacities by domain. Looking up any other domain gives an empty map."""
+
+    cel_type = 'map'
+
+    def __missing__(self, domain: str) -> dict[str, Any]:
+        return {}
+
+
 def type_name(python_type: Any) -> str:
     return _BUILT_IN.get(python_type) or python_type.cel_type
 

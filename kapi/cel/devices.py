@@ -1,0 +1,69 @@
+"""Whether a device selector is accepted. Source: dynamic-resource-allocation/cel/compile.go."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+from kapi.cel.cost import estimate
+from kapi.cel.decls import Decl
+from kcore.cel.compiler import check, instantiation_error
+from kcore.cel.engine import CALL_COST_MAX
+from kcore.cel.lexer import CompileError
+from kcore.cel.library.units import Quantity
+from kcore.cel.releases import STORED, for_new_expressions
+from kcore.cel.types import BOOL, DYN, STRING, Type, map_of, struct
+from kcore.features.gates import Gates
+
+_DOMAIN_CHARS, _NAME_CHARS, _VALUE_CHARS, _ENTRIES = 63, 32, 64, 32
+_FIELDS = {
+    'driver': STRING,
+    'attributes': map_of(STRING, map_of(STRING, DYN)),
+    'capacity': map_of(STRING, map_of(STRING, Type(Quantity.cel_type))),
+}
+
+
+class Problem(NamedTuple):
+    kind: Literal['invalid', 'forbidden']
+    detail: str
+
+
+class _Attributes(Decl):
+    """The attributes of one domain. Unlike those of other maps, their size is also known after `.name`."""
+
+    def field(self, identifier: str) -> Decl | None:
+        return self.items
+
+
+def _by_domain(inner: type[Decl], value: Decl) -> Decl:
+    named = inner('map', _ENTRIES, items=value, keys=Decl('string', _NAME_CHARS))
+    return Decl('map', _ENTRIES, items=named, keys=Decl('string', _DOMAIN_CHARS))
+
+
+_SIZES = Decl(
+    'object',
+    made={
+        'driver': Decl('string', _DOMAIN_CHARS),
+        'allowMultipleAllocations': Decl('bool', 1),
+        'attributes': _by_domain(_Attributes, Decl('dyn', _VALUE_CHARS)),
+        'capacity': _by_domain(Decl, Decl(Quantity.cel_type)),
+    },
+)
+
+
+def selector_problem(expression: str, gates: Gates, *, stored: bool = False) -> Problem | None:
+    """Why an expression cannot select devices; None if it can. A `stored` one may use what any release accepts."""
+    shared = {'allowMultipleAllocations': BOOL} if stored or gates.is_open('DRAConsumableCapacity') else {}
+    libraries = STORED if stored else for_new_expressions(gates.minor)
+    try:
+        tree = check(
+            expression, {'device': struct('kubernetes.DRADevice', **_FIELDS, **shared)}, libraries | {'bindings'}
+        )
+    except CompileError as e:
+        return Problem('invalid', f'compilation failed: {e}')
+    if tree.type not in {BOOL, DYN}:
+        return Problem('invalid', f'must evaluate to bool or the unknown type, not {tree.type}')
+    if why := instantiation_error(tree):
+        return Problem('invalid', f'program {why}')
+    if estimate(tree, _SIZES, rule=False) > CALL_COST_MAX:
+        return Problem('forbidden', 'too complex, exceeds cost limit')
+    return None
