@@ -24,6 +24,14 @@ def machine_address(node: Obj) -> str:
     return annotations_of(node).get(MACHINE_ANNOTATION) or next(internal, None) or ''
 
 
+def api_address(pods: IPv4Network) -> str:
+    """The address at which pods reach the API servers of localhost. The agents relay it, and no pod or node has it.
+
+    It lies outside the range of Services, where kube-proxy refuses every port that no Service has.
+    """
+    return str(pods.network_address)
+
+
 def on_machine(pod: str) -> str:
     """The loopback address from which an agent connects to a program of the machine for a private pod."""
     address = _POD_CLIENTS + pod.split('.', 2)[2]

@@ -20,6 +20,7 @@ from urllib.parse import urlencode, urlsplit
 from kcore import imports, process
 from kcore.config import Config
 from kcore.contracts import simulation
+from kcore.contracts.private import api_address
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.network.tls import Identity
@@ -126,9 +127,9 @@ def _programs_flag(layout: Layout) -> dict[str, str]:
 
 
 def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
-    """Private pods find an API server of localhost at the Service's address, where the agents relay its port."""
     host, port = layout.address('api', n)
-    return {'advertise': f'{layout.kubernetes_service_ip}:{port}'} if layout.is_private and host == LOCALHOST else {}
+    private = layout.is_private and host == LOCALHOST
+    return {'advertise': f'{api_address(IPv4Network(layout.pod_range))}:{port}'} if private else {}
 
 
 def _private_flag(layout: Layout) -> dict[str, str]:
@@ -410,8 +411,10 @@ class Plan:
 
     def _api(self, n: int) -> Leaf:
         names = ('localhost', LOCALHOST, 'kubernetes', 'kubernetes.default', 'kubernetes.default.svc')
-        cluster = ('kubernetes.default.svc.cluster.local', self._layout.kubernetes_service_ip)
-        return Leaf(name_of('api', n), 'kube-apiserver', serves=(*names, *cluster))
+        lay = self._layout
+        cluster = ('kubernetes.default.svc.cluster.local', lay.kubernetes_service_ip)
+        inside = [api_address(IPv4Network(lay.pod_range))] if lay.is_private else []
+        return Leaf(name_of('api', n), 'kube-apiserver', serves=(*names, *cluster, *inside))
 
     def _store(self, n: int) -> Leaf:
         return Leaf(name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0]))

@@ -20,7 +20,7 @@ from kcore.config import split_address
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
-from kcore.contracts.private import Published
+from kcore.contracts.private import Published, api_address
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, NETWORKPOLICIES, NODES
@@ -235,4 +235,5 @@ class ServiceNetwork:
         return Facts(
             self._config.name, self._keeper.address, zone, balancer, servers, self._reserved, private=self._pool.node,
             agent_ports=(self._keeper.port, *read_only), published=self._published,
+            api_address=api_address(self._pool.private) if self._pool.private else '',
         )  # fmt: skip

@@ -130,13 +130,16 @@ async def test_a_pod_reaches_and_verifies_the_api_server_at_its_endpoint_and_its
     script = """
 import socket, ssl, sys
 tls = ssl.create_default_context(cafile='/var/run/secrets/kubernetes.io/serviceaccount/ca.crt')
-for port in sys.argv[2:]:
-    tls.wrap_socket(socket.create_connection((sys.argv[1], int(port))), server_hostname=sys.argv[1])
-    print(port)
+for place in sys.argv[1:]:
+    host, port = place.split(':')
+    tls.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host)
+    print(place)
 """
-    address, ports = subset['addresses'][0]['ip'], [str(subset['ports'][0]['port']), '443']
-    found = await private_pods.output('p', 'python3', '-c', script, address, *ports, image='docker.io/python')
-    assert found.split() == ports
+    address, services = subset['addresses'][0]['ip'], IPv4Network(SERVICE_CIDR)
+    assert IPv4Address(address) not in services  # kube-proxy would refuse its port
+    places = [f'{address}:{subset["ports"][0]["port"]}', f'{services[1]}:443']
+    found = await private_pods.output('p', 'python3', '-c', script, *places, image='docker.io/python')
+    assert found.split() == places
 
 
 async def test_the_ingress_is_reached_at_its_cluster_ip_and_a_published_port_and_is_not_localhost(private_pods):

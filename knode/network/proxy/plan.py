@@ -78,6 +78,8 @@ class Facts:
     agent_ports: tuple[int, ...] = ()
     """The ports of the agent's API at `address`."""
     published: tuple[Published, ...] = ()
+    api_address: str = ''
+    """The private address that stands for the API servers of localhost; empty if the cluster has no private ones."""
 
     def frontend(self, protocol: str, ip: str, port: int) -> Frontend:
         return Frontend(protocol, ip, port, on_node=ip == self.private)
@@ -183,8 +185,8 @@ class _Planner:
             offered, port, protocol = self._slices.of(entry), entry['port'], entry.get('protocol') or 'TCP'
             inside, outside, shared = self._routes(entry, offered)
             found = [(spec['clusterIP'], port, inside, True)] if is_ipv4(spec['clusterIP']) else []
-            if self._key == API_SERVICE and facts.private:
-                advertised = (b for b in inside.backends if b.ip == spec['clusterIP'])
+            if self._key == API_SERVICE:
+                advertised = (b for b in inside.backends if b.ip == facts.api_address)
                 found += [(b.ip, b.port, replace(inside, backends=(b,)), True) for b in advertised]
             if spec.get('type') in EXTERNAL and entry.get('nodePort') and is_ipv4(facts.address):
                 found += [(ip, entry['nodePort'], outside, True) for ip in (facts.address, facts.private) if ip]
@@ -219,8 +221,7 @@ class _Planner:
         return inside, outside, shared
 
     def _to_api(self, backend: Backend) -> Backend:
-        """An API server that advertises the Service's own address listens on the machine's localhost."""
-        local = (LOCALHOST, backend.port) if backend.ip == self._spec['clusterIP'] else None
+        local = (LOCALHOST, backend.port) if backend.ip == self._facts.api_address else None
         return replace(backend, via=self._facts.api_balancer or local)
 
     def _clients(self, name: str, offered: Offered) -> tuple[ipaddress.IPv4Network, ...]:
