@@ -13,6 +13,7 @@ import structlog
 from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
+from kcore.env.net import connected
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
 from knode.network.proxy.sockets import lowest_port, toward
@@ -35,12 +36,7 @@ async def from_host(host: str, port: int) -> socket.socket:
     if not may_reach(address):
         raise PermissionError('its address is closed to pods')
     sock = toward(socket.SOCK_STREAM, INGRESS_CLIENT, address)
-    try:
-        await loop.sock_connect(sock, (address, port))
-    except BaseException:
-        sock.close()
-        raise
-    return sock
+    return await connected(sock, address, port)
 
 
 class Dialer:

@@ -25,6 +25,16 @@ SILENCE_S = 10
 """A connection fails when the other machine has acknowledged nothing for this long."""
 
 
+async def connected(sock: socket.socket, host: str, port: int) -> socket.socket:
+    """Connect a non-blocking socket and return it. It is closed if that fails or is cancelled. Raises OSError."""
+    try:
+        await asyncio.get_running_loop().sock_connect(sock, (host, port))
+    except BaseException:
+        sock.close()
+        raise
+    return sock
+
+
 def keep_alive(sock: socket.socket, host: str = '', *, backpressure: bool = False) -> None:
     """Make a connection fail when the other machine falls silent. Accepted connections inherit this from a listener.
 

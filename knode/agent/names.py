@@ -15,6 +15,7 @@ from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
 from kcore.config import split_address
 from kcore.contracts.clusterdns import DOMAIN, NAMESPACE, PORT, SERVICE
+from kcore.env.net import connected
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
@@ -116,7 +117,7 @@ class NameService:
         networks = self._networks
         try:
             if networks is not None and networks.node is not None and networks.node.covers(host):
-                return await dial(host, port, kind, await networks.node.socket(kind))
+                return await connected(await networks.node.socket(kind), host, port)
             if found := [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]:
                 host, port = self._env.rng.choice(found)
             if networks is not None and networks.has(host):

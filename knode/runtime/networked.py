@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import socket
 from typing import Any
 
 from kcore.env import Env
+from kcore.env.net import connected
 from knode.network.netns.networks import BACKLOG, PodNetworks
 from knode.node.errors import NetworkError, ShimError, ShimGone
 from knode.runtime.driver import LOCALHOST, Handle, Sandbox
@@ -92,12 +92,7 @@ class Networked:
         if client != LOCALHOST:
             return await networks.connect(handle.address, port, client=client)
         sock = await networks.inside(handle.uid)
-        try:
-            await asyncio.get_running_loop().sock_connect(sock, (LOCALHOST, port))
-        except BaseException:
-            sock.close()
-            raise
-        return sock
+        return await connected(sock, LOCALHOST, port)
 
     async def listen(self, handle: Handle, port: int) -> socket.socket:
         """Listen at a port inside a pod's own network. Raises OSError, NetworkError."""

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 
+from kcore.env.net import connected
 from knode.network.proxy import sockets
 
 
 async def connect(address: str, port: int, client: str) -> socket.socket:
     """Connect to a pod's port from the address `client`. Raises OSError."""
     sock = sockets.toward(socket.SOCK_STREAM, client, address)
-    try:
-        await asyncio.get_running_loop().sock_connect(sock, (address, port))
-    except BaseException:
-        sock.close()
-        raise
-    return sock
+    return await connected(sock, address, port)
 
 
 def listen(address: str, port: int) -> socket.socket:

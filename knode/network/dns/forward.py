@@ -7,6 +7,7 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
+from kcore.env.net import connected
 from knode.network.dns.corefile import MACHINE
 
 PORT = 53
@@ -26,15 +27,10 @@ class Unanswered(Exception):
     """No server had an answer."""
 
 
-async def dial(host: str, port: int, kind: socket.SocketKind, sock: socket.socket | None = None) -> socket.socket:
-    """A `Connect` in the machine's network, or with the given socket."""
-    sock = sock or socket.socket(socket.AF_INET6 if ':' in host else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
-    try:
-        await asyncio.get_running_loop().sock_connect(sock, (host, port))
-    except BaseException:
-        sock.close()
-        raise
-    return sock
+async def dial(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
+    """A `Connect` in the machine's network."""
+    sock = socket.socket(socket.AF_INET6 if ':' in host else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    return await connected(sock, host, port)
 
 
 class Forwarder:

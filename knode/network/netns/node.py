@@ -17,6 +17,7 @@ from socket import AF_INET, SOCK_DGRAM, SOCK_STREAM, SocketKind
 from socket import socket as Socket  # the class has a method of that name
 from typing import NamedTuple
 
+from kcore.env.net import connected
 from knode.network.netns.client import HolderClient
 from knode.network.netns.pool import Pool, Then, awaited
 from knode.node.errors import NetworkError
@@ -97,12 +98,7 @@ class NodeNetwork:
             sock = await self.socket(SOCK_STREAM)
         except NetworkError as e:
             raise OSError(errno.ENETUNREACH, str(e)) from e
-        try:
-            await asyncio.get_running_loop().sock_connect(sock, (host, port))
-        except BaseException:
-            sock.close()
-            raise
-        return sock
+        return await connected(sock, host, port)
 
     async def _fetch(self, kind: int, count: int) -> list[int]:
         return await self._holder.sockets(AF_INET, kind, count=count, inside=await self.open())
