@@ -30,6 +30,8 @@ class BuiltinStrategy(Strategy):
     name_check: names.NameCheck = staticmethod(names.dns_subdomain)
     rechecks_name = True
     """Whether an update that changes `generateName` has it checked as a create does."""
+    rechecks_name_until = ''
+    """The rule that ends `rechecks_name`."""
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         drop_gated(new, old, self.gates)
@@ -52,7 +54,7 @@ class BuiltinStrategy(Strategy):
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         if old is None:
-            return iter(self._run(new, None, (self._check_name, self.check, self.check_create)))
+            return iter(self._run(new, None, (self.check_name, self.check, self.check_create)))
         return self.new_errors(new, old, self._recheck_name, self.check, self.check_update)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
@@ -92,22 +94,27 @@ class BuiltinStrategy(Strategy):
         return obj
 
     def _recheck_name(self, obj: Field) -> None:
-        if self.rechecks_name and obj.value['metadata'].get('generateName') != obj.old['metadata'].get('generateName'):
-            self._check_name(obj)
+        changed = obj.value['metadata'].get('generateName') != obj.old['metadata'].get('generateName')
+        until = self.rechecks_name_until
+        if changed and self.rechecks_name and not (until and self.gates.is_open(until)):
+            self.check_name(obj)
 
-    def _check_name(self, obj: Field) -> None:
+    def check_name(self, obj: Field) -> None:
         check = type(self).name_check
         if check is not names.path_segment:  # the registry checks that for every kind
-            metadata = obj['metadata']
-            if metadata.get('generateName'):
-                metadata['generateName'].matches(names.generate_name(check))
-            metadata['name'].optional(check)
+            check_names(obj['metadata'], check)
 
 
 class PlainStrategy(BuiltinStrategy):
     """A kind that has no `metadata.generation`."""
 
     generation = False
+
+
+def check_names(metadata: Field, check: names.NameCheck) -> None:
+    if metadata.get('generateName'):
+        metadata['generateName'].matches(names.generate_name(check))
+    metadata['name'].optional(check)
 
 
 def ensure_spec(obj: Obj) -> Obj:

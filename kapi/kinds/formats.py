@@ -79,6 +79,28 @@ def legacy_ip(text: str) -> Complaints:
     return ip(without_leading_zeros(text))
 
 
+def ambiguous_ip(text: str) -> Complaints:
+    """Why programs may disagree about an IP address. A text that is no address gets no complaint."""
+    plain = without_leading_zeros(text)
+    address = parse_ip(plain) if ':' in plain or plain != text else None
+    if address and plain != text:
+        return ('must not have leading 0s',)
+    return ('must not be an IPv4-mapped IPv6 address',) if getattr(address, 'ipv4_mapped', None) else ()
+
+
+def ambiguous_cidr(text: str) -> Complaints:
+    given, _, length = text.partition('/')
+    plain = f'{without_leading_zeros(given)}/{length.lstrip("0") or length[:1]}'
+    network, address = parse_cidr(plain), parse_ip(given)
+    if network is None:
+        return ()
+    if plain != text:
+        return ('must not have leading 0s in IP or prefix length',)
+    if getattr(address, 'ipv4_mapped', None):
+        return ('must not have an IPv4-mapped IPv6 address',)
+    return () if address == network.network_address else ('must not have bits set beyond the prefix length',)
+
+
 def cidr(text: str) -> Complaints:
     return () if parse_cidr(text) else ('must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)',)
 

@@ -23,6 +23,14 @@ _POD_SPECS = {
     ),
 }
 _CONTAINERS = 'containers|initContainers|ephemeralContainers'
+_STATUSES = 'status.containerStatuses|initContainerStatuses|ephemeralContainerStatuses'
+_PROBES = f'{_CONTAINERS}.livenessProbe|readinessProbe|startupProbe'
+_FILE_USERS = (
+    'volumes.secret|configMap|downwardAPI|projected.defaultUser',
+    'volumes.secret|configMap|downwardAPI.items.user',
+    'volumes.projected.sources.secret|configMap|downwardAPI.items.user',
+    'volumes.projected.sources.serviceAccountToken|clusterTrustBundle|podCertificate.user',
+)
 
 
 @dataclass(frozen=True)
@@ -31,6 +39,10 @@ class Gated:
     """Paths by kind, or by `PodSpec` for all kinds that have one. A path passes through lists; `|` gives a choice."""
     drop: Callable[[Obj], None] | None = None
     """Drops the feature from the object or its pod spec, for gates that must remove more than their fields."""
+    since: str = ''
+    """The rule with which the gate begins to drop fields that older releases refuse."""
+    is_ordinary: Callable[[Steps, Any], bool] | None = None
+    """Whether a field's value is one that needs no gate."""
 
 
 def _drop_stop_signals(spec: Obj) -> None:
@@ -47,26 +59,64 @@ def _drop_image_volumes(spec: Obj) -> None:
             del holder[key]
 
 
+def _is_sidecar(path: Steps, value: Any) -> bool:
+    return path[-2] == ('initContainers',) and value == 'Always'
+
+
 def _drop_foreign_source(claim: Obj) -> None:
     if get_path(claim, 'spec.dataSourceRef.namespace'):
         del claim['spec']['dataSourceRef']
 
 
 FIELDS = {
+    'AtomicWriteVolumeUserFields': Gated({'PodSpec': _FILE_USERS}),
     'ClusterTrustBundleProjection': Gated({'PodSpec': ['volumes.projected.sources.clusterTrustBundle']}),
+    'ContainerRestartRules': Gated(
+        {
+            'PodSpec': [
+                f'{_CONTAINERS}.restartPolicyRules',
+                'containers|ephemeralContainers.restartPolicy',
+                'initContainers.restartPolicy',
+            ]
+        },
+        since='containers have restart policies',
+        is_ordinary=_is_sidecar,
+    ),
     'ContainerStopSignals': Gated({'PodSpec': [f'{_CONTAINERS}.lifecycle.stopSignal']}, _drop_stop_signals),
     'CoordinatedLeaderElection': Gated({'Lease': ['spec.strategy|preferredHolder']}),
     'CrossNamespaceVolumeDataSource': Gated(
         {'PersistentVolumeClaim': ['spec.dataSourceRef.namespace']}, _drop_foreign_source
     ),
+    'CSIServiceAccountTokenSecrets': Gated({'CSIDriver': ['spec.serviceAccountTokenInSecrets']}),
+    'CSIVolumeHealth': Gated(
+        {
+            'Pod': ['status.volumeHealth'],
+            'PersistentVolumeClaim': ['status.healthStatus'],
+            'CSINode': ['status.storageHealth'],
+        }
+    ),
     'DeploymentReplicaSetTerminatingReplicas': Gated(
         dict.fromkeys(('Deployment', 'ReplicaSet'), ('status.terminatingReplicas',))
     ),
+    'DRAExtendedResource': Gated({'Pod': ['status.extendedResourceClaimStatus']}),
+    'DRANodeAllocatableResources': Gated({'Pod': ['status.nodeAllocatableResourceClaimStatuses']}),
     'DynamicResourceAllocation': Gated(
         {'PodSpec': ['resourceClaims', f'{_CONTAINERS}.resources.claims'], 'Pod': ['status.resourceClaimStatuses']}
     ),
+    'EmptyDirVolumeMode': Gated({'PodSpec': ['volumes.emptyDir.mode']}),
+    'EnvFiles': Gated({'PodSpec': [f'{_CONTAINERS}.env.valueFrom.fileKeyRef']}),
+    'EvictionRequestAPI': Gated({'PodSpec': ['evictionResponders']}),
+    'GenericWorkload': Gated({'PodSpec': ['schedulingGroup|workloadRef']}),
+    'GRPCContainerProbeTLS': Gated({'PodSpec': [f'{_PROBES}.grpc.mode']}),
+    'H2CContainerProbe': Gated(
+        {'PodSpec': [f'{_PROBES}.httpGet.protocol', f'{_CONTAINERS}.lifecycle.postStart|preStop.httpGet.protocol']}
+    ),
+    'HostnameOverride': Gated({'PodSpec': ['hostnameOverride']}),
     'HPAConfigurableTolerance': Gated({'HorizontalPodAutoscaler': ['spec.behavior.scaleUp|scaleDown.tolerance']}),
     'ImageVolume': Gated({'PodSpec': ['volumes.image']}, _drop_image_volumes),
+    'ImageVolumeWithDigest': Gated({'Pod': [f'{_STATUSES}.volumeMounts.volumeStatus']}),
+    'InPlacePodLevelResourcesVerticalScaling': Gated({'Pod': ['status.resources|allocatedResources']}),
+    'InPlacePodVerticalScalingSchedulerPreemption': Gated({'Node': ['spec.podPreemptionPolicy']}),
     'MaxUnavailableStatefulSet': Gated({'StatefulSet': ['spec.updateStrategy.rollingUpdate.maxUnavailable']}),
     'MutableCSINodeAllocatableCount': Gated(
         {
@@ -74,14 +124,14 @@ FIELDS = {
             'VolumeAttachment': ['status.attachError|detachError.errorCode'],
         },
     ),
+    'NodeDeclaredFeatures': Gated({'Node': ['status.declaredFeatures']}),
     'PodLevelResources': Gated({'PodSpec': ['resources']}),
     'PodObservedGenerationTracking': Gated(
         {'Pod': ['status.observedGeneration', 'status.conditions.observedGeneration']}
     ),
     'PreferSameTrafficDistribution': Gated({'EndpointSlice': ['endpoints.hints.forNodes']}),
-    'ResourceHealthStatus': Gated(
-        {'Pod': ['status.containerStatuses|initContainerStatuses|ephemeralContainerStatuses.allocatedResourcesStatus']},
-    ),
+    'ResourceHealthStatus': Gated({'Pod': [f'{_STATUSES}.allocatedResourcesStatus']}),
+    'ResourceHealthStatusMessage': Gated({'Pod': [f'{_STATUSES}.allocatedResourcesStatus.resources.message']}),
     'VolumeAttributesClass': Gated(
         {
             'PersistentVolume': ['spec.volumeAttributesClassName'],
@@ -91,6 +141,9 @@ FIELDS = {
             ],
         },
     ),
+    'VolumeBindMountOptions': Gated({'PodSpec': [f'{_CONTAINERS}.volumeMounts.bindMountOptions']}),
+    'VolumeLimitScaling': Gated({'CSIDriver': ['spec.preventPodSchedulingIfMissing']}),
+    'WorkloadWithJob': Gated({'Job': ['spec.scheduling'], 'CronJob': ['spec.jobTemplate.spec.scheduling']}),
 }
 
 
@@ -102,14 +155,20 @@ def drop_gated(new: Obj, old: Obj | None, gates: Gates) -> None:
     if kind == 'ReplicaSet' and old is None and _is_of_deployment(new):
         return
     for name, paths in _closed(kind, gates).items():
-        gate, found = FIELDS[name], [place for path in paths for place in _find(new, path)]
-        if not found or any(next(_find(old, path), None) for path in paths):
+        gate = FIELDS[name]
+        if not (found := _uses(new, gate, paths)) or _uses(old, gate, paths):
             continue
         if gate.drop is not None:
             gate.drop(get_path(new, _POD_SPECS[kind]) if 'PodSpec' in gate.fields else new)
         else:
             for holder, key in found:
                 del holder[key]
+
+
+def _uses(obj: Obj | None, gate: Gated, paths: list[Steps]) -> list[tuple[Obj, str]]:
+    """Each place at which the object uses the gate: the holder and the key of a field."""
+    places = ((path, holder, key) for path in paths for holder, key in _find(obj, path))
+    return [(h, key) for path, h, key in places if not (gate.is_ordinary and gate.is_ordinary(path, h[key]))]
 
 
 def _is_of_deployment(replica_set: Obj) -> bool:
@@ -134,7 +193,7 @@ def _closed(kind: str, gates: Gates) -> dict[str, list[Steps]]:
     for name, gate in FIELDS.items():
         in_spec = gate.fields.get('PodSpec', ()) if kind in _POD_SPECS else ()
         paths = [*gate.fields.get(kind, ()), *(f'{_POD_SPECS[kind]}.{path}' for path in in_spec)]
-        if paths and not gates.is_open(name):
+        if paths and not gates.is_open(name) and (not gate.since or gates.is_open(gate.since)):
             found[name] = [*map(_steps, paths)]
     return found
 

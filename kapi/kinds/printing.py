@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -23,6 +24,11 @@ def age_of(obj: Obj, now: datetime) -> str:
 
 
 AGE = Col('Age', age_of, description='Time since the object was created.')
+
+
+def changed_by(rule: str, column: Col, cell: Cell) -> tuple[Col, Col]:
+    """The column until the rule holds, and its successor with another cell."""
+    return replace(column, until=rule), replace(column, value=cell, gate=rule)
 
 
 def text(path: str, default: str = '') -> Cell:

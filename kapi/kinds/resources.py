@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 
 from kapi.kinds.field import NOT_NEGATIVE, Field
@@ -65,9 +65,12 @@ def container_resource_name(name: str) -> names.Complaints:
     return found
 
 
-def check_resource_name(name: Field) -> None:
-    for complaint in container_resource_name(name.text):
-        name.wrong(f'{name.text}: {complaint}')  # upstream does not quote it
+def check_resource_name(name: Field, check: names.NameCheck = container_resource_name) -> None:
+    for complaint in check(name.text):
+        if name.gates.is_open('errors are shorter'):
+            name.invalid(complaint)
+        else:
+            name.wrong(f'{name.text}: {complaint}')
 
 
 def check_amount(entry: Field) -> None:
@@ -80,17 +83,15 @@ def check_amount(entry: Field) -> None:
         entry.invalid('must be an integer')
 
 
-def check_container_amounts(holder: Field, entries: Sequence[Field]) -> None:
-    """Validate the names and amounts in a container's requests or limits."""
+def _check_amounts(holder: Field, entries: Sequence[Field], check_name: Callable[[Field], None]) -> None:
     huge = False
     for entry in entries:
         check_amount(entry)
-        if entry.key not in CONTAINER_RESOURCES:
-            check_resource_name(entry.holding(entry.key))
-            if entry.key.startswith(HUGE_PAGES):
-                huge = True
-                if not _whole_pages(entry):
-                    entry.invalid(f'{entry.value} is not positive integer multiple of {entry.key}')
+        check_name(entry.holding(entry.key))
+        if entry.key.startswith(HUGE_PAGES):
+            huge = True
+            if not _whole_pages(entry):
+                entry.invalid(f'{entry.value} is not positive integer multiple of {entry.key}')
     if huge and not any(entry.key in {'cpu', 'memory'} for entry in entries):
         holder.forbidden('HugePages require cpu or memory')
 
@@ -120,11 +121,14 @@ def _is_ordinary(limits: Obj, requests: Obj) -> bool:
 
 
 def check_resources(resources: Field) -> None:
-    """Validate a ResourceRequirements."""
-    if _is_ordinary(resources.get('limits') or {}, resources.get('requests') or {}):
-        return
+    """Validate a container's requests and limits."""
+    if not _is_ordinary(resources.get('limits') or {}, resources.get('requests') or {}):
+        check_requirements(resources, check_resource_name)
+
+
+def check_requirements(resources: Field, check_name: Callable[[Field], None]) -> None:
     limits, requests = resources['limits'], resources['requests'].entries()
-    check_container_amounts(resources, [*limits.entries(), *requests])
+    _check_amounts(resources, [*limits.entries(), *requests], check_name)
     for request in requests:
         name, limit = request.key, limits[request.key]
         if not limit.given:

@@ -6,7 +6,7 @@ Source: apimachinery pkg/apis/meta/v1/validation/validation.go, pkg/util/validat
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from kapi.kinds import formats
 from kapi.kinds.field import Field, Root, unique
@@ -14,11 +14,18 @@ from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
+DECLARATIVE, MORE_DECLARATIVE = 'errors match declarative validation', 'more errors match declarative validation'
+"""The rules with which errors took the types and fields that upstream's generated validation reports."""
+STRICT_ADDRESSES = 'StrictIPCIDRValidation'
 PROTOCOLS = ('SCTP', 'TCP', 'UDP')
 CONDITION_STATES = ('False', 'True', 'Unknown')
 _REASON = re.compile('[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')
 _PERCENT_DIGITS_MAX = 18
 _INTEGER = re.compile('[-+]?[0-9]{1,18}')
+
+
+def service_name(gates: Gates) -> names.NameCheck:
+    return names.dns_label if gates.is_open('RelaxedServiceNameValidation') else names.dns_1035_label
 
 
 def check_reference(ref: Field) -> None:
@@ -91,10 +98,13 @@ def check_token_lifetime(seconds: Field) -> None:
 
 def check_conditions(conditions: Field) -> None:
     """Validate a list of metav1.Condition."""
-    unique(conditions, 'type')
+    declarative = conditions.gates.is_open(MORE_DECLARATIVE)
+    unique([c.holding(c['type'].text) if declarative else c['type'] for c in conditions if declarative or c['type']])
     for condition in conditions:
-        condition['type'].matches(names.label_key)
-        condition['status'].exactly(*sorted(CONDITION_STATES))
+        if not declarative or condition['type'].require('is required'):
+            condition['type'].matches(names.label_key)
+        if not declarative or condition['status'].require():
+            condition['status'].exactly(*sorted(CONDITION_STATES))
         condition['observedGeneration'].at_least(0, 'must be greater than or equal to zero')
         condition['lastTransitionTime'].require('must be set')
         reason = condition['reason']
@@ -116,9 +126,21 @@ def check_named_ports(ports: Field) -> None:
         port['appProtocol'].if_set(names.label_key)
 
 
+def check_ip(field: Field, check: names.NameCheck = formats.ip, stored: Collection[str] = ()) -> None:
+    """Validate an IP address in a field that once took ambiguous ones. Those that are `stored` may stay."""
+    strict = formats.ambiguous_ip(field.text) and field.text not in stored and field.gates.is_open(STRICT_ADDRESSES)
+    field.matches(formats.ambiguous_ip if strict else check)
+
+
+def check_cidr(field: Field, stored: Collection[str] = ()) -> None:
+    strict = formats.ambiguous_cidr(field.text) and field.text not in stored and field.gates.is_open(STRICT_ADDRESSES)
+    field.matches(formats.ambiguous_cidr if strict else formats.cidr)
+
+
 def check_balancer_addresses(status: Field) -> None:
     for ingress in status['loadBalancer']['ingress']:
-        ingress['ip'].optional(formats.ip)
+        for address in ingress.filled('ip'):
+            check_ip(address)
         ingress['hostname'].optional(formats.host_name)
 
 
@@ -139,7 +161,8 @@ def warn_ip(field: Field) -> None:
     address = formats.parse_ip(plain) if ':' in plain or plain != field.text else None
     if better := getattr(address, 'ipv4_mapped', None) or (plain != field.text and address):
         future = 'will be considered invalid in a future Kubernetes release'
-        field.warn(f'non-standard IP address "{field.text}" {future}: use "{better}"')
+        verdict = 'is invalid' if field.gates.is_open(DECLARATIVE) else future
+        field.warn(f'non-standard IP address "{field.text}" {verdict}: use "{better}"')
     elif address and str(address) != field.text:
         field.warn(f'IPv6 address "{field.text}" should be in RFC 5952 canonical format ("{address}")')
 

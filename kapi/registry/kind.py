@@ -47,6 +47,11 @@ class Col:
     description: str = ''
     gate: str = ''
     """The column is shown only while this gate is open."""
+    until: str = ''
+    """The column is shown only while this gate is closed."""
+
+    def is_shown(self, gates: Gates) -> bool:
+        return (not self.gate or gates.is_open(self.gate)) and not (self.until and gates.is_open(self.until))
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +137,7 @@ class Kind:
             self._bound[gates] = replace(
                 self,
                 strategy=self.strategy.under(gates),
-                columns=tuple(c for c in self.columns if not c.gate or gates.is_open(c.gate)),
+                columns=tuple(c for c in self.columns if c.is_shown(gates)),
                 alias=self.alias and replace(self.alias, stored=self.alias.stored.under(gates)),
                 _gates=gates,
             )

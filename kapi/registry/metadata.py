@@ -12,7 +12,7 @@ from datetime import datetime
 import orjson
 
 from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
-from kapi.registry.broken import complaints, forbidden, invalid, too_long
+from kapi.registry.broken import complaints, forbidden, invalid, required, too_long
 from kapi.registry.kind import Kind
 from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
 from kapi.registry.strategy import Invalid
@@ -134,6 +134,7 @@ def check_uid(resource: Resource, wanted: Obj, stored: Obj | None) -> None:
         raise Conflict.of(resource, metadata['name'], why)
 
 
+_INDEXED_OWNERS = 'more errors match declarative validation'
 _IMMUTABLE = ('uid', 'deletionTimestamp', 'deletionGracePeriodSeconds')
 
 
@@ -156,7 +157,7 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
         yield Invalid('metadata.name', 'Required value: name or generateName is required', 'FieldValueRequired')
     if (generation := metadata.get('generation') or 0) < 0:
         yield invalid('metadata.generation', generation, 'must be greater than or equal to 0')
-    yield from validate_common(metadata, {})
+    yield from validate_common(metadata, {}, indexed=kind.strategy.gates.is_open(_INDEXED_OWNERS))
     if finalizers := metadata.get('finalizers'):
         yield from _finalizers(kind, finalizers)
 
@@ -170,7 +171,7 @@ def unsafe_names(metadata: Obj) -> list[Invalid]:
 
 def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     given, stored = new['metadata'], old['metadata']
-    yield from validate_common(given, stored)
+    yield from validate_common(given, stored, indexed=kind.strategy.gates.is_open(_INDEXED_OWNERS))
     if given.get('generateName') != stored.get('generateName'):
         yield from unsafe_names(given)
     for field in _IMMUTABLE:
@@ -204,10 +205,11 @@ def validate_embedded(metadata: Obj) -> Iterator[Invalid]:
         yield from complaints('metadata.finalizers', finalizer, names.label_key(finalizer))
 
 
-def validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
+def validate_common(given: Obj, stored: Obj, *, indexed: bool = False) -> Iterator[Invalid]:
     """Validate the metadata fields that all objects have.
 
     A field that equals the stored one has passed before, and is skipped.
+    `indexed`: an error names its owner reference by index.
     """
     if (labels := given.get('labels')) and labels != stored.get('labels'):
         for offender, why in names.labels(labels):
@@ -215,7 +217,7 @@ def validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
     if (annotations := given.get('annotations')) and annotations != stored.get('annotations'):
         yield from _annotations(annotations)
     if (owners := given.get('ownerReferences')) and owners != stored.get('ownerReferences'):
-        yield from _owners(owners)
+        yield from _owners(owners, indexed=indexed)
     for i, entry in enumerate(given.get('managedFields') or ()):
         for key, limit in _ENTRY_CHARS_MAX:
             if len(entry.get(key, '')) > limit:
@@ -232,10 +234,11 @@ def _annotations(annotations: Obj) -> Iterator[Invalid]:
         yield too_long('metadata.annotations', names.ANNOTATIONS_MAX_BYTES)
 
 
-def _owners(owners: Sequence[Obj]) -> Iterator[Invalid]:
+def _owners(owners: Sequence[Obj], *, indexed: bool) -> Iterator[Invalid]:
     at = 'metadata.ownerReferences'
     controllers = []
-    for owner in owners:
+    for index, owner in enumerate(owners):
+        place = f'{at}[{index}]' if indexed else at
         api_version, kind = owner.get('apiVersion') or '', owner.get('kind') or ''
         parts = {
             'version': api_version.rpartition('/')[2] if api_version.count('/') < 2 else '',
@@ -245,9 +248,13 @@ def _owners(owners: Sequence[Obj]) -> Iterator[Invalid]:
         }
         for part in (p for p, text in parts.items() if not text):
             field = 'apiVersion' if part == 'version' else part
-            yield invalid(f'{at}.{field}', owner.get(field) or '', f'{part} must not be empty')
+            if indexed and not owner.get(field):
+                yield required(f'{place}.{field}', 'must not be empty')
+            else:
+                why = 'must be <group>/<version> or <version>' if indexed else f'{part} must not be empty'
+                yield invalid(f'{place}.{field}', owner.get(field) or '', why)
         if (api_version, kind) == ('v1', 'Event'):
-            yield invalid(at, owner, '/v1, Kind=Event is disallowed from being an owner')
+            yield invalid(place, owner, '/v1, Kind=Event is disallowed from being an owner')
         if owner.get('controller'):
             controllers.append(f'{kind}/{owner.get("name")}')
     for other in controllers[1:]:

@@ -27,6 +27,7 @@ from kapi.registry.normal import dropped, normalise
 from kapi.registry.options import DeleteOptions
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
+from kapi.registry.wording import worded
 from kapi.registry.write import Write
 from kapi.storage.base import KeyExists, KeyMissing, RevisionConflict, Versioned
 from kapi.storage.cache import Cache
@@ -391,7 +392,8 @@ def _attributes(
 
 def _refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:
     if broken:
-        raise InvalidObject(kind.resource.kind, kind.resource.group, obj['metadata'].get('name', ''), broken)
+        errors = [worded(error, kind.strategy.gates) for error in broken]
+        raise InvalidObject(kind.resource.kind, kind.resource.group, obj['metadata'].get('name', ''), errors)
 
 
 def served(entry: Entry) -> Obj:

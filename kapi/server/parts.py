@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from kapi.kinds.core import namespace
 from kapi.kinds.core.pod import pod_ephemeral, pod_resize
+from kapi.kinds.core.pod_resize import take_pod_resources
 from kapi.registry.strategy import Invalid
 from kapi.registry.write import Part
 from kcore.features.gates import Gates
@@ -18,8 +19,8 @@ def _copy_ephemeral(wanted: Obj, pod: Obj, _gates: Gates) -> None:
         pod['spec']['ephemeralContainers'] = given
 
 
-def _copy_resources(wanted: Obj, pod: Obj, _gates: Gates) -> None:
-    """Copy the containers' resources into the pod.
+def _copy_resources(wanted: Obj, pod: Obj, gates: Gates) -> None:
+    """Copy the requested resources into the pod.
 
     Names and extra containers are copied too, so that validation can refuse them.
     """
@@ -34,6 +35,7 @@ def _copy_resources(wanted: Obj, pod: Obj, _gates: Gates) -> None:
                 container.pop(part, None)
                 if part in other:
                     container[part] = other[part]
+    take_pod_resources(wanted, pod, gates)
 
 
 def _copy_finalizers(wanted: Obj, namespace: Obj, _gates: Gates) -> None:

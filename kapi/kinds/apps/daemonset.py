@@ -22,6 +22,8 @@ TEMPLATE_GENERATION = 'deprecated.daemonset.template.generation'
 
 
 class DaemonSetStrategy(WorkloadStrategy):
+    rechecks_name_until = 'more updates take any generateName'
+
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, revisionHistoryLimit=HISTORY_LIMIT)
@@ -32,7 +34,7 @@ class DaemonSetStrategy(WorkloadStrategy):
         elif 'rollingUpdate' in update:
             put_defaults(update['rollingUpdate'], maxUnavailable=0, maxSurge=0)
         obj['metadata'].setdefault('annotations', {}).setdefault(TEMPLATE_GENERATION, '0')
-        default_template(spec.setdefault('template', {}))
+        default_template(spec.setdefault('template', {}), self.gates)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         """Count the versions of the template in an annotation. The controller labels pods with that count."""

@@ -38,7 +38,7 @@ class DeploymentStrategy(WorkloadStrategy):
             strategy['type'] = 'RollingUpdate'
         if strategy['type'] == 'RollingUpdate':
             put_defaults(strategy.setdefault('rollingUpdate', {}), maxUnavailable=SURGE, maxSurge=SURGE)
-        default_template(spec.setdefault('template', {}))
+        default_template(spec.setdefault('template', {}), self.gates)
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']

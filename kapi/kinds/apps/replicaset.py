@@ -13,10 +13,12 @@ from kcore.meta.objects import Obj
 
 
 class ReplicaSetStrategy(WorkloadStrategy):
+    rechecks_name_until = 'more updates take any generateName'
+
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, replicas=1)
-        default_template(spec.setdefault('template', {}))
+        default_template(spec.setdefault('template', {}), self.gates)
 
     def check(self, obj: Field) -> None:
         check_replica_set_spec(obj['spec'])

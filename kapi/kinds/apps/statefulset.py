@@ -6,13 +6,13 @@ from datetime import datetime
 
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences, without
-from kapi.kinds.core.claim_spec import default_claim_spec, warn_claim_spec
+from kapi.kinds.core.claim_spec import check_claim_spec, default_claim_spec, warn_claim_spec
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
-from kapi.kinds.podspec.spec import check_template_metadata
+from kapi.kinds.podspec.spec import check_template, check_template_metadata
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES
 from kapi.kinds.resources import normalize_resources
-from kapi.kinds.rules import check_int_or_percent
+from kapi.kinds.rules import MORE_DECLARATIVE, check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
 from kapi.registry.kind import Col, Kind, Scale, Status
 from kcore.meta import names
@@ -22,6 +22,7 @@ from kcore.meta.objects import Obj, get_path
 HISTORY_LIMIT = 10
 _MUTABLE = ('replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit',
             'persistentVolumeClaimRetentionPolicy', 'minReadySeconds')  # fmt: skip
+_VALIDATED = 'templates of StatefulSets are validated'
 _FIXED = (
     "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', "
     "'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden"
@@ -29,8 +30,6 @@ _FIXED = (
 
 
 class StatefulSetStrategy(WorkloadStrategy):
-    """As in Kubernetes 1.33, the pod spec and the claim templates are validated only when pods and claims are made."""
-
     rechecks_name = False
     name_check = staticmethod(names.dns_label)
     parts_of_replicas = ('readyReplicas', 'currentReplicas', 'updatedReplicas', 'availableReplicas')
@@ -46,10 +45,12 @@ class StatefulSetStrategy(WorkloadStrategy):
             update.setdefault('rollingUpdate', {})
         if update['type'] == 'RollingUpdate' and 'rollingUpdate' in update:
             put_defaults(update['rollingUpdate'], partition=0)
+            if self.gates.is_open('MaxUnavailableStatefulSet'):
+                put_defaults(update['rollingUpdate'], maxUnavailable=1)
         fill_empty(
             spec.setdefault('persistentVolumeClaimRetentionPolicy', {}), whenDeleted='Retain', whenScaled='Retain'
         )
-        default_template(spec.setdefault('template', {}))
+        default_template(spec.setdefault('template', {}), self.gates)
         for claim in spec.get('volumeClaimTemplates') or ():
             claim.update(apiVersion='v1', kind='PersistentVolumeClaim')
             fill_empty(claim.setdefault('status', {}), phase='Pending')
@@ -66,18 +67,24 @@ class StatefulSetStrategy(WorkloadStrategy):
             policy.one_of('Retain', 'Delete')
         spec.not_negative('replicas', 'minReadySeconds')
         spec['ordinals'].not_negative('start')
-        if check_workload_selector(spec, 'statefulset'):
-            check_template_metadata(spec['template'])
-        else:
+        if not check_workload_selector(spec, 'statefulset'):
             spec['selector'].invalid('')
+        elif self.gates.is_open(_VALIDATED):
+            check_template(_as_its_pods(spec))
+        else:
+            check_template_metadata(spec['template'])
         check_keeps_running(spec['template']['spec'], 'StatefulSet')
 
     def check_create(self, obj: Field) -> None:
         obj['spec']['serviceName'].optional(names.dns_label)
+        for claim in obj['spec']['volumeClaimTemplates'] if self.gates.is_open(_VALIDATED) else ():
+            check_claim_spec(claim['spec'])
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
-        if differences(without(spec.old, *_MUTABLE), without(spec.value, *_MUTABLE)):
+        if self.gates.is_open(MORE_DECLARATIVE):
+            spec.immutable('selector', 'volumeClaimTemplates', 'serviceName', 'podManagementPolicy')
+        elif differences(without(spec.old, *_MUTABLE), without(spec.value, *_MUTABLE)):
             spec.forbidden(_FIXED)
 
     def warn(self, obj: Field) -> None:
@@ -86,6 +93,16 @@ class StatefulSetStrategy(WorkloadStrategy):
             warn_claim_spec(claim.holding(claim.get('spec')) if obj.old is None else claim['spec'].named('Spec'))
         if (limit := obj['spec']['revisionHistoryLimit']).number < 0:
             limit.warn('a negative value retains all historical revisions; a value >= 0 is recommended')
+
+
+def _as_its_pods(spec: Field) -> Field:
+    """The template with a volume for each claim template, and without the names that the controller overwrites."""
+    template = spec['template']
+    pod = without(template.get('spec'), 'hostname', 'subdomain')
+    if claims := dict.fromkeys(claim['metadata']['name'].text for claim in spec['volumeClaimTemplates']):
+        others = [volume for volume in pod.get('volumes') or () if volume.get('name', '') not in claims]
+        pod['volumes'] = [{'name': name, 'persistentVolumeClaim': {'claimName': name}} for name in claims] + others
+    return template.holding(without(template.value) | {'spec': pod})
 
 
 def _update_strategy(strategy: Field) -> None:

@@ -8,7 +8,7 @@ from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
 from kapi.kinds.resources import check_amount, check_resource_name
-from kapi.kinds.rules import check_reference
+from kapi.kinds.rules import DECLARATIVE, check_reference
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -30,6 +30,10 @@ _SCALE_DOWN = ({'type': 'Percent', 'value': 100, 'periodSeconds': 15},)
 class HorizontalPodAutoscalerStrategy(PlainStrategy):
     rechecks_name = False
 
+    @property
+    def generation(self) -> bool:  # type: ignore[override]
+        return self.gates.is_open('HPAGeneration')
+
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, minReplicas=1)
@@ -45,10 +49,15 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         spec['minReplicas'].at_least(0 if self.gates.is_open('HPAScaleToZero') else 1)
-        spec['maxReplicas'].positive('must be greater than 0')
+        if not self.gates.is_open(DECLARATIVE):
+            spec['maxReplicas'].positive('must be greater than 0')
+        elif spec['maxReplicas'].require('must be set and greater than 0'):
+            spec['maxReplicas'].at_least(1)
         most = spec['maxReplicas'].holding(spec['maxReplicas'].number)
         most.at_least(spec['minReplicas'].number, 'must be greater than or equal to `minReplicas`')
-        check_reference(spec['scaleTargetRef'])
+        check_reference(target := spec['scaleTargetRef'])
+        if obj.old is None or target['apiVersion'].changed or target['kind'].changed:
+            _check_api_version(target, needs_group=target.get('kind') != 'ReplicationController')
         for metric in spec['metrics']:
             _check_metric(metric)
         if spec.get('minReplicas') == 0 and not any(m.get('type') in {'Object', 'External'} for m in spec['metrics']):
@@ -59,6 +68,16 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
     def check_status(self, status: Field) -> None:
         status.not_negative('currentReplicas', 'desiredReplicas')
+
+
+def _check_api_version(ref: Field, *, needs_group: bool) -> None:
+    if not ref.gates.is_open('autoscalers must name the group of their target'):
+        return
+    version = ref['apiVersion']
+    if version.text.count('/') > 1:
+        version.invalid(f'unexpected GroupVersion string: {version.text}')
+    elif needs_group and not version.text.rpartition('/')[0]:
+        version.invalid('apiVersion must specify API group')
 
 
 def _check_metric(metric: Field) -> None:
@@ -79,6 +98,7 @@ def _check_metric(metric: Field) -> None:
 def _check_source(source: Field) -> None:
     if source.key == 'object':
         check_reference(source['describedObject'])
+        _check_api_version(source['describedObject'], needs_group=False)
     if source.key not in {'resource', 'containerResource'}:
         if (name := source['metric']['name']).require('must specify a metric name'):
             name.matches(names.path_segment)

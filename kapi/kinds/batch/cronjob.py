@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty, put_defaults
-from kapi.kinds.batch.job_spec import check_job_spec, warn_job_spec
+from kapi.kinds.batch.job_spec import check_job_spec, default_failure_rules, warn_job_spec
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.warnings import warn_name
@@ -27,7 +27,10 @@ class CronJobStrategy(BuiltinStrategy):
         spec = ensure_spec(obj)
         fill_empty(spec, concurrencyPolicy='Allow')
         put_defaults(spec, suspend=False, successfulJobsHistoryLimit=3, failedJobsHistoryLimit=1)
-        default_template(ensure_spec(spec.setdefault('jobTemplate', {})).setdefault('template', {}))
+        job = ensure_spec(spec.setdefault('jobTemplate', {}))
+        default_template(job.setdefault('template', {}), self.gates)
+        if self.gates.is_open('a CronJob defaults the status of pod conditions'):
+            default_failure_rules(job)
 
     def check(self, obj: Field) -> None:
         spec, job = obj['spec'], obj['spec']['jobTemplate']['spec']

@@ -5,14 +5,14 @@ from __future__ import annotations
 from datetime import datetime
 
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty, put_defaults
-from kapi.kinds.batch.job_spec import check_job_spec, warn_job_spec
+from kapi.kinds.batch.job_spec import check_job_spec, default_failure_rules, warn_job_spec
 from kapi.kinds.batch.job_status import check_job_status
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.pod_update import without_node_placement
-from kapi.kinds.field import INT32_MAX, Field
+from kapi.kinds.field import IMMUTABLE, INT32_MAX, Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.warnings import warn_name
-from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR
+from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, changed_by
 from kapi.kinds.workloads import check_workload_selector, misses
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
@@ -47,10 +47,8 @@ class JobStrategy(BuiltinStrategy):
             backoffLimit=INT32_MAX if 'backoffLimitPerIndex' in spec else BACKOFF_LIMIT,
             podReplacementPolicy='Failed' if 'podFailurePolicy' in spec else 'TerminatingOrFailed',
         )
-        for rule in get_path(spec, 'podFailurePolicy.rules') or ():
-            for pattern in rule.get('onPodConditions') or ():
-                fill_empty(pattern, status='True')
-        default_template(spec.setdefault('template', {}))
+        default_failure_rules(spec)
+        default_template(spec.setdefault('template', {}), self.gates)
         if labels := labels_of(spec['template']):
             fill_empty(obj['metadata'], labels=labels)  # one map, as upstream: both get the generated labels
 
@@ -80,10 +78,8 @@ class JobStrategy(BuiltinStrategy):
         spec.immutable(
             'selector', 'completionMode', 'podFailurePolicy', 'backoffLimitPerIndex', 'managedBy', 'successPolicy'
         )
-        template, completions = spec['template'], spec['completions']
-        never_ran = spec['suspend'].old and not obj['status']['startTime'].old
-        if not never_ran or differences(_without_scheduling(template.old), _without_scheduling(template.value)):
-            spec.immutable('template')
+        _check_template_update(spec['template'], obj.old)
+        completions = spec['completions']
         if spec.get('completionMode') != 'Indexed':
             spec.immutable('completions')
         elif completions.given and completions.changed and completions.value != spec.get('parallelism'):
@@ -111,8 +107,28 @@ def _check_generated_labels(spec: Field, generated: dict[str, str]) -> None:
             label.holding(labels.value).invalid(f"must be '{value}'")
 
 
+def _check_template_update(template: Field, stored: Obj) -> None:
+    """A Job that has never run may move to other nodes. With the gates, one that is at rest may too, and may resize."""
+    suspended, started = spec_of(stored).get('suspend'), get_path(stored, 'status.startTime')
+    at_rest = suspended and (not started or condition_is(stored, 'Suspended')) and not get_path(stored, 'status.active')
+    moves = (
+        at_rest if template.gates.is_open('MutableSchedulingDirectivesForSuspendedJobs') else suspended and not started
+    )
+    old, new = (_without_scheduling(one) if moves else one for one in (template.old, template.value))
+    if at_rest and template.gates.is_open('MutablePodResourcesForSuspendedJobs'):
+        if differences(_without_resources(old['spec']), _without_resources(new['spec'])):
+            template['spec'].invalid(IMMUTABLE)
+    elif differences(old, new):
+        template.invalid(IMMUTABLE)
+
+
+def _without_resources(spec: Obj) -> Obj:
+    return spec | {
+        key: [without(c, 'resources') for c in spec.get(key) or ()] for key in ('containers', 'initContainers')
+    }
+
+
 def _without_scheduling(template: Obj) -> Obj:
-    """The part of a template that is fixed even while the Job has never run."""
     spec = without(without_node_placement(template['spec']), 'tolerations', 'schedulingGates')
     return {'metadata': without(template.get('metadata'), 'labels', 'annotations'), 'spec': spec}
 
@@ -126,6 +142,11 @@ def _status(job: Obj, _now: datetime) -> str:
         if condition_is(job, condition) if condition else deleting(job):
             return word
     return 'Running'
+
+
+def _finer_status(job: Obj, now: datetime) -> str:
+    status = _status(job, now)
+    return 'SuccessCriteriaMet' if status == 'Running' and condition_is(job, 'SuccessCriteriaMet') else status
 
 
 def _completions(job: Obj, _now: datetime) -> str:
@@ -149,7 +170,9 @@ KIND = Kind(
     categories=('all',),
     subresources=(Status(),),
     columns=(
-        Col('Status', _status, description='Where the job stands.'),
+        *changed_by(
+            'Jobs show SuccessCriteriaMet', Col('Status', _status, description='Where the job stands.'), _finer_status
+        ),
         Col('Completions', _completions, description='Pods that succeeded, of all that should.'),
         Col('Duration', _duration, description='How long it ran.'),
         AGE,

@@ -6,17 +6,25 @@ import re
 from collections.abc import Collection
 
 from kapi.kinds import formats
+from kapi.kinds.base import fill_empty
 from kapi.kinds.field import Field, unique
 from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.rules import CONDITION_STATES
 from kapi.registry.broken import shown
 from kcore.meta import names
+from kcore.meta.objects import Obj, get_path
 
 _MANY_INDEXES = 100_000
 _WITH_MANY_INDEXES_MAX = 10_000
 _RULES_MAX = 20
 _INDEX = re.compile(r'\+?[0-9]{1,18}')
+
+
+def default_failure_rules(spec: Obj) -> None:
+    for rule in get_path(spec, 'podFailurePolicy.rules') or ():
+        for pattern in rule.get('onPodConditions') or ():
+            fill_empty(pattern, status='True')
 
 
 def check_job_spec(spec: Field) -> None:

@@ -8,7 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE
-from kapi.kinds.rules import check_named_ports, warn_ip
+from kapi.kinds.rules import check_ip, check_named_ports, warn_ip
 from kapi.registry.kind import Col, Kind
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj
@@ -31,7 +31,7 @@ class EndpointsStrategy(PlainStrategy):
             if not addresses:
                 subset.required('must specify `addresses` or `notReadyAddresses`')
             for address in addresses:
-                address['ip'].matches(formats.endpoint_ip)
+                check_ip(address['ip'], formats.endpoint_ip)
                 address['hostname'].optional(names.dns_label)
                 address['nodeName'].if_set()
             check_named_ports(subset['ports'])

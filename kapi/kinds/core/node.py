@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 
 import orjson
 
-from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import POSITIVE, Field, repeated
 from kapi.kinds.podspec.placement import EFFECTS
-from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, text
+from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, changed_by, text
 from kapi.kinds.resources import check_amount, normalize_resources
-from kapi.kinds.rules import check_one_per_family, warn_cidr
+from kapi.kinds.rules import MORE_DECLARATIVE, check_cidr, check_one_per_family, warn_cidr
 from kapi.registry.kind import Col, Kind, Status
 from kapi.schemas import schema_for
 from kapi.schemas.decode import DecodeError, conform
@@ -23,6 +23,9 @@ ROLE_PREFIX = 'node-role.kubernetes.io/'
 ROLE_LABEL = 'kubernetes.io/role'
 _TAINTS, _AVOIDED = 'scheduler.alpha.kubernetes.io/taints', 'scheduler.alpha.kubernetes.io/preferAvoidPods'
 """No component reads these annotations any more, but they are still validated."""
+
+
+_FEATURE = re.compile('[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*')
 
 
 class NodeStrategy(PlainStrategy):
@@ -58,23 +61,29 @@ class NodeStrategy(PlainStrategy):
         if notes.get(_AVOIDED):
             _avoided_pods(notes)
         for cidr in ranges:
-            cidr.matches(formats.cidr)
+            check_cidr(cidr)
         check_one_per_family(ranges, ranges.value or (), 'CIDR')
 
     def check_create(self, obj: Field) -> None:
         _amounts(obj['status'])
+        _features(obj['status']['declaredFeatures'])
         obj['status']['nodeInfo']['swap']['capacity'].at('metadata.nodeSwapStatus.capacity').at_least(1, POSITIVE)
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
         for key, name in (('podCIDRs', 'podCIDR'), ('providerID', 'providerID')):
-            if spec[key].old and spec[key].changed:
+            if not spec[key].old or not spec[key].changed:
+                continue
+            if key == 'providerID' and self.gates.is_open(MORE_DECLARATIVE):
+                spec[key].wrong(f'null: field cannot be {"modified" if spec[key] else "cleared"} once set')
+            else:
                 spec[key].forbidden(f'node updates may not change {name} except from "" to valid')
         if spec['externalID'].text != spec['externalID'].stored.text:
             spec['externalID'].forbidden('may not be updated')
 
     def check_status(self, status: Field) -> None:
         _amounts(status)
+        _features(status['declaredFeatures'])
         for address in repeated(status['addresses'], 'type', 'address'):
             address.duplicate()
 
@@ -130,6 +139,24 @@ def _amounts(status: Field) -> None:
             check_amount(amounts[name])
 
 
+def _features(features: Field) -> None:
+    previous = None
+    for feature in features:
+        if len(feature.text) > names.DNS_SUBDOMAIN_MAX:
+            feature.invalid(f'invalid feature name "{feature.text}": {names.too_long(names.DNS_SUBDOMAIN_MAX)}')
+        elif not _FEATURE.fullmatch(feature.text):
+            feature.invalid(
+                f'invalid feature name "{feature.text}": must start with an UpperCamelCase segment, with subsequent '
+                "segments separated by '/' (e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric "
+                'characters and slashes'
+            )
+        if feature.text == previous:
+            feature.duplicate()
+        elif previous and feature.text < previous:
+            feature.invalid('list must be sorted alphabetically')
+        previous = feature.text
+
+
 def _status(node: Obj, _now: datetime) -> str:
     ready = get_condition(node, 'Ready')
     word = 'Unknown' if ready is None else 'Ready' if ready.get('status') == 'True' else 'NotReady'
@@ -152,7 +179,14 @@ def _address(kind: str) -> Cell:
     return cell
 
 
+def _kernel(node: Obj, _now: datetime) -> str:
+    info = status_of(node).get('nodeInfo') or {}
+    kernel = info.get('kernelVersion') or UNKNOWN
+    return f'{kernel} ({info["architecture"]})' if info.get('architecture') else kernel
+
+
 _INFO = 'status.nodeInfo'
+_KERNEL = Col('Kernel-Version', text(f'{_INFO}.kernelVersion', UNKNOWN), priority=1, description='Kernel.')
 KIND = Kind(
     resource=gvk.NODES,
     strategy=NodeStrategy(),
@@ -166,7 +200,7 @@ KIND = Kind(
         Col('Internal-IP', _address('InternalIP'), priority=1, description='Address inside the cluster.'),
         Col('External-IP', _address('ExternalIP'), priority=1, description='Address outside the cluster.'),
         Col('OS-Image', text(f'{_INFO}.osImage', UNKNOWN), priority=1, description='Operating system.'),
-        Col('Kernel-Version', text(f'{_INFO}.kernelVersion', UNKNOWN), priority=1, description='Kernel.'),
+        *changed_by('IngressClasses show the default, and Nodes their architecture', _KERNEL, _kernel),
         Col('Container-Runtime', text(f'{_INFO}.containerRuntimeVersion', UNKNOWN), priority=1,
             description='What runs the containers.'),
     ),

@@ -76,6 +76,10 @@ class PersistentVolumeStrategy(PlainStrategy):
             policy.forbidden("may not be 'recycle' for a hostPath mount of '/'")
         if affinity.given and affinity['required'].require('must specify required node constraints'):
             check_node_selector(affinity['required'])
+        for name in spec.present('volumeAttributesClassName'):
+            name.require('an empty string is disallowed')
+            name.optional()
+            spec['csi'].require('has to be specified when using volumeAttributesClassName')
         if not spec.present(*_TAKE_OPTIONS):
             obj['metadata']['annotations'][_OPTIONS].forbid('may not specify mount options for this volume type')
 
@@ -88,6 +92,8 @@ class PersistentVolumeStrategy(PlainStrategy):
         if changed and not secret_added:
             spec['persistentvolumesource'].forbidden('spec.persistentvolumesource is immutable after creation')
         check_volume_mode(spec)
+        if (name := spec['volumeAttributesClassName']).old is not None and not name.given:
+            name.forbidden('update from non-nil value to nil is forbidden')
         affinity = spec['nodeAffinity']
         keys = (e['key'] for term in affinity['required']['nodeSelectorTerms'] for e in term['matchExpressions'])
         renamed = {key.path for key in keys if _STABLE_LABELS.get(key.old) == key.value}

@@ -52,11 +52,12 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
         spec, note = obj['spec'], obj['metadata']['annotations'].entry(CLASS_ANNOTATION)
         size, class_name = spec['resources']['requests']['storage'], spec['storageClassName']
         class_added = class_name.given and class_name.old is None and note.old in {None, class_name.value}
+        attributes, bound = spec['volumeAttributesClassName'], obj['status'].get('phase') == 'Bound'
         may_change = {
-            spec['volumeAttributesClassName'].path: True,
+            attributes.path: bound or not self.gates.is_open('VolumeAttributesClass'),
             spec['volumeName'].path: not spec['volumeName'].old,
             class_name.path: class_added,
-            size.path: obj['status'].get('phase') == 'Bound',
+            size.path: bound,
         }
         if not all(map(may_change.get, differences(spec.old, spec.value, 'spec'))):
             exceptions = 'resources.requests and volumeAttributesClassName for bound claims'
@@ -64,6 +65,11 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
         if note.text != note.stored.text and (note.given or not class_added):
             note.at(f'metadata.annotations.{CLASS_ANNOTATION}').invalid(IMMUTABLE)
         check_volume_mode(spec)
+        if attributes.changed and not attributes and 'currentVolumeAttributesClassName' in obj['status']:
+            value = 'empty string' if attributes.given else 'nil'
+            attributes.forbidden(
+                f'update to {value} is forbidden when status.currentVolumeAttributesClassName is not nil'
+            )
         if size.amount < size.stored.amount and size.amount <= obj['status']['capacity']['storage'].amount:
             size.forbidden('field can not be less than status.capacity')
 
@@ -74,7 +80,9 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
         for size in allocated.entries():
             if _is_resizable(allocated.holding(size.key)):
                 _check_size(size)
-        states = status['allocatedResourceStatuses'].named('allocatedResourceStatus')
+        states = status['allocatedResourceStatuses']
+        if not self.gates.is_open('errors are shorter'):
+            states = states.named('allocatedResourceStatus')
         for name, state in (states.value or {}).items():
             _is_resizable(states.holding(name))
             if state not in _RESIZE_STATES:

@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator
 
-from kapi.kinds.base import BuiltinStrategy, fill_empty
+from kapi.kinds.base import BuiltinStrategy, fill_empty, put_defaults
 from kapi.kinds.core.pod_columns import POD_COLUMNS, row_conditions
 from kapi.kinds.core.pod_qos import qos_class
 from kapi.kinds.core.pod_resize import check_resize
 from kapi.kinds.core.pod_update import check_ephemeral_update, check_pod_status, check_spec_update
 from kapi.kinds.field import Field, Root
 from kapi.kinds.podspec.annotated import (
+    MIRROR,
     check_annotation_update,
     check_pod_annotations,
     check_profiles_agree,
     match_apparmor,
 )
-from kapi.kinds.podspec.defaults import CONTAINER_LISTS, GRACE_PERIOD_S, default_pod, drop_init_annotations
+from kapi.kinds.podspec.defaults import (
+    CONTAINER_LISTS,
+    GRACE_PERIOD_S,
+    LATE_DEFAULTS,
+    default_pod,
+    drop_init_annotations,
+)
 from kapi.kinds.podspec.placement import merge_label_keys
+from kapi.kinds.podspec.pod_resources import default_pod_resources
 from kapi.kinds.podspec.spec import check_pod_spec
 from kapi.kinds.podspec.volumes import check_volumes_of_pod
 from kapi.kinds.podspec.warnings import warn_name, warn_pod
@@ -31,6 +40,8 @@ from kcore.features.gates import Gates
 from kcore.meta import gvk
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, spec_of, status_of
 
+_STATUS_LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
+_CLAIM_STATUSES = ('resourceClaimStatuses', 'extendedResourceClaimStatus')
 _GATED = {
     'type': 'PodScheduled',
     'status': 'False',
@@ -47,20 +58,19 @@ class PodStrategy(BuiltinStrategy):
     keeps_normal_form = True
 
     def default(self, obj: Obj) -> None:
-        default_pod(obj)
+        default_pod(obj, self.gates)
 
     def default_update(self, new: Obj, old: Obj) -> None:
         if new.get('spec') == old['spec']:
             drop_init_annotations(new)
         else:
-            default_pod(new)
+            default_pod(new, self.gates)
 
     def default_status(self, obj: Obj) -> None:
         status = status_of(obj)
-        for key in ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses'):
-            for container in status.get(key) or ():
-                for amounts in (container.get('allocatedResources'), *container.get('resources', {}).values()):
-                    normalize_resources(amounts if isinstance(amounts, dict) else None)
+        for holder in (status, *(container for key in _STATUS_LISTS for container in status.get(key) or ())):
+            for amounts in (holder.get('allocatedResources'), *holder.get('resources', {}).values()):
+                normalize_resources(amounts if isinstance(amounts, dict) else None)
         addresses = [address.get('ip', '') for address in status.get('podIPs') or ()]
         if status.get('podIP') and addresses[:1] != [status['podIP']]:
             status['podIPs'] = [{'ip': status['podIP']}]
@@ -69,28 +79,37 @@ class PodStrategy(BuiltinStrategy):
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         super().adapt(new, old)
-        return [*match_apparmor(new)] if old is None else _address_warnings(new, old, self.gates)
+        return [*match_apparmor(new, self.gates)] if old is None else _address_warnings(new, old, self.gates)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        if old is None:
-            new['status'] = {'phase': 'Pending', 'qosClass': qos_class(new)}
-            if new['spec'].get('schedulingGates'):
-                new['status']['conditions'] = [
-                    _GATED | {'lastTransitionTime': new['metadata'].get('creationTimestamp')}
-                ]
-            if 'affinity' in new['spec']:
-                merge_label_keys(new)
+        spec = new['spec']
+        if old is not None:
+            if 'resources' in old['spec'] and self.gates.is_open(LATE_DEFAULTS):  # an older client leaves them out
+                spec.setdefault('resources', copy.deepcopy(old['spec']['resources']))
+            return
+        if 'resources' in spec and self.gates.is_open(LATE_DEFAULTS):
+            default_pod_resources(spec, thorough=True)
+        new['status'] = {'phase': 'Pending', 'qosClass': qos_class(new, self.gates)}
+        if spec.get('schedulingGates'):
+            new['status']['conditions'] = [_GATED | {'lastTransitionTime': new['metadata'].get('creationTimestamp')}]
+        if 'affinity' in spec or 'topologySpreadConstraints' in spec:
+            merge_label_keys(new, self.gates)
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
-        status = new.setdefault('status', {})
-        if qos := status_of(old).get('qosClass'):
+        status, before = new.setdefault('status', {}), status_of(old)
+        if qos := before.get('qosClass'):
             fill_empty(status, qosClass=qos)
+        _keep_generations(status, before)
+        if self.gates.is_open('a status write keeps the claim statuses of a pod'):
+            put_defaults(status, **{key: copy.deepcopy(before[key]) for key in _CLAIM_STATUSES if key in before})
 
     def check(self, obj: Field) -> None:
         _annotations(obj)
         spec = obj['spec']
         check_pod_spec(spec)
         check_volumes_of_pod(obj)
+        if spec.get('resourceClaims') and MIRROR in annotations_of(obj.value):
+            obj.entry('').forbidden('static pods do not support resource claims')
         for container in spec.each(*CONTAINER_LISTS):
             if (image := container.get('image')) and image != image.strip():
                 container['image'].invalid('must not have leading or trailing whitespace')
@@ -133,6 +152,17 @@ class PodStrategy(BuiltinStrategy):
         if not spec.get('nodeName') or is_pod_finished(obj):
             return 0
         return 1 if wanted < 0 else wanted
+
+
+def _keep_generations(status: Obj, before: Obj) -> None:
+    """A writer that does not know `observedGeneration` does not clear it, in the status or in a condition."""
+    if generation := before.get('observedGeneration'):
+        fill_empty(status, observedGeneration=generation)
+    if unmarked := [c for c in status.get('conditions') or () if not c.get('observedGeneration')]:
+        stored = {c.get('type'): c.get('observedGeneration') for c in reversed(before.get('conditions') or ())}
+        for condition in unmarked:
+            if generation := stored.get(condition.get('type')):
+                condition['observedGeneration'] = generation
 
 
 def _address_warnings(new: Obj, old: Obj, gates: Gates) -> list[str]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from kapi.kinds.printing import AGE, NONE, text
+from kapi.kinds.printing import AGE, NONE, changed_by, text
 from kapi.registry.kind import Col
 from kcore.meta.objects import Obj, condition_is, is_pod_finished, is_pod_ready, spec_of, status_of
 from kcore.meta.times import age
@@ -35,8 +35,8 @@ class Summary:
         self.last_restart = max(self.last_restart, finished)
 
 
-def summarize(pod: Obj) -> Summary:
-    """Everything that the columns READY, STATUS and RESTARTS say."""
+def summarize(pod: Obj, *, failures_first: bool = True) -> Summary:
+    """Everything that the columns READY, STATUS and RESTARTS say. `failures_first`: a failure outranks `Completed`."""
     spec, status = spec_of(pod), status_of(pod)
     phase = status.get('phase') or ''
     sidecars = {c.get('name') for c in spec.get('initContainers') or () if c.get('restartPolicy') == 'Always'}
@@ -47,7 +47,7 @@ def summarize(pod: Obj) -> Summary:
     waiting_for_init, of_sidecars = _init_containers(spec, status, sidecars, summary)
     if not waiting_for_init or condition_is(pod, 'Initialized'):
         summary.restarts, summary.last_restart = of_sidecars.restarts, of_sidecars.last_restart
-        _main_containers(pod, status, summary)
+        _main_containers(pod, summary, failures_first=failures_first)
     if (pod.get('metadata') or {}).get('deletionTimestamp'):
         if status.get('reason') == UNREACHABLE:
             summary.reason = 'Unknown'
@@ -81,20 +81,22 @@ def _init_containers(spec: Obj, status: Obj, sidecars: set[Any], summary: Summar
     return False, of_sidecars
 
 
-def _main_containers(pod: Obj, status: Obj, summary: Summary) -> None:
-    running = False
-    for container in reversed(status.get('containerStatuses') or ()):
+def _main_containers(pod: Obj, summary: Summary, *, failures_first: bool) -> None:
+    running, failure = False, ''
+    for container in reversed(status_of(pod).get('containerStatuses') or ()):
         summary.count_restart(container)
         state = container.get('state') or {}
         if (state.get('waiting') or {}).get('reason'):
             summary.reason = state['waiting']['reason']
         elif state.get('terminated') is not None:
             summary.reason = _ended(state['terminated'])
+            if failures_first and state['terminated'].get('exitCode'):
+                failure = summary.reason
         elif container.get('ready') and state.get('running') is not None:
             running = True
             summary.ready += 1
-    if summary.reason == 'Completed' and running:
-        summary.reason = 'Running' if is_pod_ready(pod) else 'NotReady'
+    if summary.reason == 'Completed' and (running or failure):
+        summary.reason = 'Running' if running and is_pod_ready(pod) else failure or 'NotReady'
 
 
 def _ended(terminated: Obj) -> str:
@@ -112,6 +114,10 @@ def _ready(pod: Obj, _now: datetime) -> str:
 
 def _status(pod: Obj, _now: datetime) -> str:
     return summarize(pod).reason
+
+
+def _first_status(pod: Obj, _now: datetime) -> str:
+    return summarize(pod, failures_first=False).reason
 
 
 def _restarts(pod: Obj, now: datetime) -> str:
@@ -147,7 +153,11 @@ def row_conditions(pod: Obj) -> list[Obj]:
 
 POD_COLUMNS = (
     Col('Ready', _ready, description='Containers that are ready, of all that should be.'),
-    Col('Status', _status, description='State of the containers taken together.'),
+    *changed_by(
+        'a pod shows the reason of a failed container',
+        Col('Status', _first_status, description='State of the containers taken together.'),
+        _status,
+    ),
     Col('Restarts', _restarts, description='How often containers were restarted, and when last.'),
     AGE,
     Col('IP', _ip, priority=1, description='Address of the pod.'),

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from typing import Any
 
+from kapi.kinds.podspec.pod_resources import is_pod_level
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.quantity import QuantityError, parse
 
 COMPUTE = ('cpu', 'memory')
 
 
-def qos_class(pod: Obj) -> str:
+def qos_class(pod: Obj, gates: Gates = DEFAULT) -> str:
     """Guaranteed: limits = requests for cpu and memory everywhere; BestEffort: none anywhere; else Burstable."""
     spec = spec_of(pod)
     guaranteed, best_effort = True, True
     containers = (*(spec.get('containers') or ()), *(spec.get('initContainers') or ()))
-    for container in (spec,) if spec.get('resources') else containers:
+    for container in (spec,) if 'resources' in spec and _decides(spec['resources'], gates) else containers:
         resources = container.get('resources') or {}
         limits, requests = resources.get('limits') or {}, resources.get('requests') or {}
         for name in COMPUTE:
@@ -23,6 +25,13 @@ def qos_class(pod: Obj) -> str:
             best_effort = best_effort and not limited and not _positive(requests.get(name))
             guaranteed = guaranteed and limited and _equal(limits[name], requests.get(name))
     return 'BestEffort' if best_effort else 'Guaranteed' if guaranteed else 'Burstable'
+
+
+def _decides(resources: Obj, gates: Gates) -> bool:
+    """Whether the pod's own resources decide its class, instead of those of its containers."""
+    if not gates.is_open('PodLevelResourcesFixKubeletQOSClass'):
+        return True
+    return any(map(is_pod_level, (resources.get('limits') or {}) | (resources.get('requests') or {})))
 
 
 def _positive(amount: Any) -> bool:

@@ -1,6 +1,6 @@
-"""What `pods/resize` may change: cpu and memory of containers and sidecars, within the pod's class of service.
+"""What `pods/resize` may change: the cpu and memory of a pod and its containers, within the pod's class of service.
 
-Source: pkg/apis/core/validation ValidatePodResize (1.33).
+Source: pkg/apis/core/validation ValidatePodResize, pkg/registry/core/pod/strategy.go.
 """
 
 from __future__ import annotations
@@ -8,27 +8,47 @@ from __future__ import annotations
 from kapi.kinds.core.pod_qos import COMPUTE, qos_class
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.annotated import MIRROR
-from kcore.meta.objects import Obj, annotations_of
+from kapi.kinds.podspec.defaults import LATE_DEFAULTS, default_pod
+from kapi.kinds.podspec.pod_resources import default_pod_resources
+from kcore.features.gates import Gates
+from kcore.meta.objects import Obj, annotations_of, spec_of
 
 FIELDS = ('containers', 'initContainers')
 SIDES = ('requests', 'limits')
+_WHOLE_PODS = 'InPlacePodLevelResourcesVerticalScaling'
+
+
+def take_pod_resources(wanted: Obj, pod: Obj, gates: Gates) -> None:
+    """Copy the requested `spec.resources` into the pod, which has the requested resources of its containers."""
+    if not (gates.is_open(_WHOLE_PODS) and gates.is_open('PodLevelResources')):
+        return
+    if 'resources' in spec_of(wanted):
+        pod['spec']['resources'] = wanted['spec']['resources']
+    elif not gates.is_open(LATE_DEFAULTS):
+        pod['spec'].pop('resources', None)
+    if 'resources' in pod['spec'] and gates.is_open(LATE_DEFAULTS):
+        default_pod(pod, gates)
+        default_pod_resources(pod['spec'], thorough=True)
 
 
 def check_resize(pod: Field) -> None:
     spec = pod['spec']
+    has_own = spec['resources'] or spec['resources'].old
     if MIRROR in annotations_of(pod.old):
         pod.entry('').forbidden('static pods cannot be resized')
-    elif spec['resources'] or spec['resources'].old:
+    elif has_own and not pod.gates.is_open(_WHOLE_PODS):
         pod.entry('').forbidden('pods with pod-level resources cannot be resized')
     elif spec['os'].get('name') == 'windows':
         pod.entry('').forbidden('windows pods cannot be resized')
     elif all(_same_containers(spec[key]) for key in FIELDS):
-        was_class = pod['status']['qosClass'].old or qos_class(pod.old)
-        if qos_class(pod.value) != was_class:
+        was_class = pod['status']['qosClass'].old or qos_class(pod.old, pod.gates)
+        if qos_class(pod.value, pod.gates) != was_class:
             spec.holding(was_class).invalid('Pod QOS Class may not change as a result of resizing')
         running = [status for status in pod['status']['containerStatuses'] if 'running' in status['state']]
         if running and 'resources' not in running[0]:
             spec.forbidden('Pod running on node without support for resize')
+        if has_own:
+            _whole_pod(spec['resources'])
         for container in spec.each(*FIELDS):
             _container(container, spec)
 
@@ -43,27 +63,52 @@ def _same_containers(containers: Field) -> bool:
     return not renamed
 
 
-def _container(container: Field, spec: Field) -> None:
-    resources = container['resources']
-    if container.parent.key == 'initContainers' and container.get('restartPolicy') != 'Always':
-        if resources.changed:
-            spec.forbidden('resources for non-sidecar init containers are immutable')
+def _whole_pod(resources: Field) -> None:
+    if not resources.given:
+        resources.forbidden('pod-level resources cannot be removed')
         return
+    _none_removed(resources, 'pod-level resource')
+    if _fixed(resources.value) != _fixed(resources.old):
+        resources.parent.forbidden('only cpu and memory resources are mutable at pod-level')
+
+
+def _container(container: Field, spec: Field) -> None:
+    resources, is_init = container['resources'], container.parent.key == 'initContainers'
+    resizes_init = container.gates.is_open('InPlacePodVerticalScalingInitContainers')
+    if is_init and container.get('restartPolicy') != 'Always' and container.changed:
+        if not resizes_init:
+            spec.forbidden('resources for non-sidecar init containers are immutable')
+            return
+        if any(policy.get('restartPolicy') == 'RestartContainer' for policy in container['resizePolicy']):
+            container.forbidden(
+                'non-sidecar init containers with a resize policy of RestartContainer cannot be resized'
+            )
+    _none_removed(resources, 'resource')
+    if not container.gates.is_open('a resize may lower a memory limit'):
+        _memory_limit(resources['limits'].entry('memory'), container)
+    if _fixed(resources.value) == _fixed(resources.old) and not container['resizePolicy'].changed:
+        return
+    if is_init and resizes_init:
+        container.forbidden('only cpu and memory resources for init or sidecar containers are mutable')
+    else:
+        spec.forbidden(f'only cpu and memory resources{" for sidecar containers" if is_init else ""} are mutable')
+
+
+def _none_removed(resources: Field, what: str) -> None:
     for side in SIDES:
         if any(name not in resources[side] for name in resources[side].old or ()):
-            resources[side].forbidden(f'resource {side} cannot be removed')
-    memory = resources['limits'].entry('memory')
+            resources[side].forbidden(f'{what} {side} cannot be removed')
+
+
+def _memory_limit(memory: Field, container: Field) -> None:
     restarts = {'resourceName': 'memory', 'restartPolicy': 'RestartContainer'} in container['resizePolicy']
     if memory and not restarts and (not memory.old or memory.amount < memory.stored.amount):
         change = 'decreased' if memory.old else 'added'
         memory.forbidden(f'memory limits cannot be {change} unless resizePolicy is RestartContainer')
-    if _rest(container.value) != _rest(container.old):
-        whose = ' for sidecar containers' if container.parent.key == 'initContainers' else ''
-        spec.forbidden(f'only cpu and memory resources{whose} are mutable')
 
 
-def _rest(c: Obj) -> tuple[object, ...]:
-    """The parts of a container's resources that a resize must not change."""
-    resources = c.get('resources') or {}
-    kept = tuple({k: v for k, v in (resources.get(side) or {}).items() if k not in COMPUTE} for side in SIDES)
-    return *kept, resources.get('claims') or [], c.get('resizePolicy') or []
+def _fixed(resources: Obj | None) -> tuple[object, ...]:
+    """The parts of the resources that a resize must not change."""
+    given = resources or {}
+    kept = tuple({k: v for k, v in (given.get(side) or {}).items() if k not in COMPUTE} for side in SIDES)
+    return *kept, given.get('claims') or []

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kapi.kinds import formats
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.pod_qos import qos_class
 from kapi.kinds.field import IMMUTABLE, INT32_MAX, Field
 from kapi.kinds.podspec.annotated import MIRROR
+from kapi.kinds.podspec.claims import check_claim_statuses, check_device_health, check_extended_claim_status
 from kapi.kinds.podspec.placement import REQUIRED
-from kapi.kinds.rules import check_one_per_family
+from kapi.kinds.podspec.restarts import is_restarted, may_restart_all
+from kapi.kinds.rules import check_ip, check_one_per_family
 from kcore.meta import names
 from kcore.meta.objects import Obj, annotations_of
 
@@ -110,7 +111,7 @@ def _conditions(conditions: Field) -> None:
 
 def _addresses(addresses: Field) -> None:
     for address in addresses:
-        address.holding(address.get('ip')).matches(formats.ip)
+        check_ip(address.holding(address.get('ip')))
         if (addresses.key, address.key) == ('hostIPs', 0) and address['ip'].text != addresses.parent['hostIP'].text:
             address['ip'].invalid('must be equal to `hostIP`')
     if len(addresses) > 1:
@@ -119,6 +120,8 @@ def _addresses(addresses: Field) -> None:
 
 def _containers(statuses: Field) -> None:
     _transitions(statuses)
+    if [status for status in statuses.value if 'allocatedResourcesStatus' in status]:
+        check_device_health(statuses)
     if not [status for status in statuses.value if 'user' in status]:
         return
     for user in (status['user']['linux'] for status in statuses):
@@ -130,20 +133,32 @@ def _containers(statuses: Field) -> None:
 
 def _transitions(statuses: Field) -> None:
     """A container that will not be restarted stays terminated."""
-    spec = statuses.parent.parent['spec']
-    policy = 'Never' if statuses.key == 'ephemeralContainerStatuses' else spec.get('restartPolicy')
-    if policy == 'Always':
+    if not [status for status in statuses.old or () if 'terminated' in status.get('state', ())]:
         return
-    sidecars = {c.get('name') for c in spec['initContainers'] if c.get('restartPolicy') == 'Always'}
-    alive = {status.get('name') for status in statuses if 'terminated' not in status['state']} - sidecars
+    spec, ephemeral = statuses.parent.parent.get('spec'), statuses.key == 'ephemeralContainerStatuses'
+    if not ephemeral and may_restart_all(spec):
+        return
+    policy = 'Never' if ephemeral else spec.get('restartPolicy')
+    containers = {
+        container.get('name'): container for container in spec.get(statuses.key.replace('Statuses', 's')) or ()
+    }
+    must_exist = statuses.gates.is_open('ContainerRestartRules')
+    alive = {status.get('name') for status in statuses if 'terminated' not in status['state']}
     for before in statuses.stored:
-        end = before['state']['terminated']
-        if end.given and before.get('name') in alive and not (policy == 'OnFailure' and end['exitCode']):
+        name, end = before.get('name'), before['state']['terminated']
+        restarts = is_restarted(containers.get(name, {}), policy, end['exitCode'].number)
+        if end.given and name in alive and (not restarts or (must_exist and name not in containers)):
             before['state'].forbidden('may not be transitioned to non-terminated state')
 
 
+def _nominated_node(name: Field) -> None:
+    name.optional()
+    if name and name.parent.parent['spec']['nodeName'] and name.gates.is_open('ClearingNominatedNodeNameAfterBinding'):
+        name.forbidden('may not be set on pods that are already bound to a node')
+
+
 def _qos_class(name: Field) -> None:
-    if name.old or name.value != qos_class(name.parent.parent.value):
+    if name.old or name.value != qos_class(name.parent.parent.value, name.gates):
         name.invalid(IMMUTABLE)
 
 
@@ -151,10 +166,12 @@ _STATUS_CHECKS: dict[str, Callable[[Field], None]] = {
     'conditions': _conditions,
     'containerStatuses': _containers,
     'ephemeralContainerStatuses': _containers,
+    'extendedResourceClaimStatus': check_extended_claim_status,
     'hostIPs': _addresses,
     'initContainerStatuses': _containers,
-    'nominatedNodeName': Field.optional,
+    'nominatedNodeName': _nominated_node,
     'observedGeneration': lambda number: number.at_least(0, _NOT_NEGATIVE),
     'podIPs': _addresses,
     'qosClass': _qos_class,
+    'resourceClaimStatuses': check_claim_statuses,
 }

@@ -18,7 +18,7 @@ class PodTemplateStrategy(BuiltinStrategy):
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:
-        default_template(obj.setdefault('template', {}))
+        default_template(obj.setdefault('template', {}), self.gates)
 
     def check(self, obj: Field) -> None:
         check_template(obj['template'])

@@ -20,11 +20,17 @@ class ReplicationControllerStrategy(WorkloadStrategy):
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, replicas=1)
-        default_template(spec.get('template'))
+        default_template(spec.get('template'), self.gates)
         labels = get_path(spec, 'template.metadata.labels')
         if labels:
             fill_empty(spec, selector=dict(labels))
             fill_empty(obj['metadata'], labels=dict(labels))
+
+    def check_name(self, obj: Field) -> None:
+        if self.gates.is_open('ReplicationControllers take any generateName'):
+            obj['metadata']['name'].optional()
+        else:
+            super().check_name(obj)
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']

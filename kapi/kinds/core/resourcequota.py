@@ -8,7 +8,13 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE
-from kapi.kinds.resources import check_amount, is_quota_resource, normalize_resources, resource_name
+from kapi.kinds.resources import (
+    CONTAINER_RESOURCES,
+    check_amount,
+    is_quota_resource,
+    normalize_resources,
+    resource_name,
+)
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -52,6 +58,17 @@ class ResourceQuotaStrategy(PlainStrategy):
     def check_status(self, status: Field) -> None:
         for amounts in status.present('hard', 'used'):
             _amounts(amounts, spared=status.parent['spec']['hard'].value or ())
+
+    def warn(self, obj: Field) -> None:
+        if obj.old is not None or not self.gates.is_open('quotas with requests above limits get a warning'):
+            return
+        hard = obj['spec']['hard']
+        for name in CONTAINER_RESOURCES:
+            limit = hard[f'limits.{name}']
+            for request in hard.present(f'requests.{name}', *(() if name == 'ephemeral-storage' else (name,)))[:1]:
+                if limit.given and request.amount > limit.amount:
+                    amounts = [f'{field.key} ({field.value})' for field in (request, limit)]
+                    obj.warn('ResourceQuota {} should be less than {}'.format(*amounts))
 
 
 def _amounts(amounts: Field, spared: Collection[str] = ()) -> None:

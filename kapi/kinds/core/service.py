@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
+from kapi.kinds.base import PlainStrategy, check_names, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.service_rules import (
     check_cluster_ips,
     check_service,
@@ -20,10 +20,10 @@ from kapi.kinds.core.service_rules import (
 )
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, labels_at, text
-from kapi.kinds.rules import balancer_warnings
+from kapi.kinds.rules import balancer_warnings, service_name
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import Invalid
-from kcore.meta import gvk, names
+from kcore.meta import gvk
 from kcore.meta.objects import Obj, get_path, spec_of
 
 AFFINITY_TIMEOUT_S = 10800
@@ -41,7 +41,7 @@ _USED_WHEN = (
 class ServiceStrategy(PlainStrategy):
     """`kapi.registry.addresses` allocates addresses and node ports. Source: pkg/registry/core/service."""
 
-    name_check = staticmethod(names.dns_1035_label)
+    rechecks_name_until = 'more updates take any generateName'
     returns_deleted_object = True
     create_on_update = True
 
@@ -81,6 +81,9 @@ class ServiceStrategy(PlainStrategy):
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         return iter(self.found(new, old, check_cluster_ips) or super().validate(new, old))
+
+    def check_name(self, obj: Field) -> None:
+        check_names(obj['metadata'], service_name(self.gates))
 
     def check(self, obj: Field) -> None:
         check_service(obj)

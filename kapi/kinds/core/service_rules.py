@@ -8,6 +8,8 @@ from kapi.kinds import formats
 from kapi.kinds.field import IMMUTABLE, Field, repeated, unique
 from kapi.kinds.rules import (
     check_balancer_addresses,
+    check_cidr,
+    check_ip,
     check_labels,
     check_named_ports,
     check_one_per_family,
@@ -62,8 +64,9 @@ def check_service(obj: Field) -> None:
         for field in spec.filled('clusterIPs', 'ipFamilies', 'ipFamilyPolicy'):
             field.forbidden('may not be set for ExternalName services')
         spec['externalName'].holding(spec['externalName'].text.removesuffix('.')).name()
+    stored = set(spec['externalIPs'].old or ())
     for address in spec['externalIPs']:
-        address.matches(formats.external_ip)
+        check_ip(address, formats.external_ip, stored)
     _ports(spec)
     _balancer(spec, notes.entry(_SOURCE_RANGES))
     _traffic(spec)
@@ -89,7 +92,7 @@ def check_cluster_ips(obj: Field) -> None:
     if headless and len(addresses) > 1:
         addresses.invalid("'None' must be the first and only value")
     for address in list(addresses)[headless:]:
-        address.matches(formats.ip)
+        check_ip(address)
     if len(addresses) > 2:
         addresses.invalid('may only hold up to 2 values')
     if any(map(formats.ip, addresses.value)):
@@ -122,8 +125,9 @@ def _balancer(spec: Field, note: Field) -> None:
     else:
         spec['loadBalancerClass'].if_set(names.label_key)
     annotated = note.text.split(',') if note.text.strip() else ()
+    stored = {cidr.strip() for cidr in spec['loadBalancerSourceRanges'].old or ()}
     for cidr in list(ranges) or map(note.holding, annotated):
-        cidr.holding(cidr.text.strip()).matches(formats.cidr)
+        check_cidr(cidr.holding(cidr.text.strip()), stored)
 
 
 def _traffic(spec: Field) -> None:
@@ -131,7 +135,8 @@ def _traffic(spec: Field) -> None:
     timeout = spec['sessionAffinityConfig']['clientIP']['timeoutSeconds']
     timeout.between(1, _AFFINITY_TIMEOUT_S_MAX, f'must be greater than 0 and less than {_AFFINITY_TIMEOUT_S_MAX}')
     spec['internalTrafficPolicy'].one_of('Cluster', 'Local')
-    spec['trafficDistribution'].one_of('PreferClose')
+    same = ('PreferSameZone', 'PreferSameNode') if spec.gates.is_open('PreferSameTrafficDistribution') else ()
+    spec['trafficDistribution'].one_of('PreferClose', *same)
     policy, port = spec['externalTrafficPolicy'], spec['healthCheckNodePort']
     if is_external(spec.value):
         policy.choice('Cluster', 'Local')
@@ -180,3 +185,16 @@ def warn_service(obj: Field) -> None:
     ignored, when = ('externalName', 'is not') if has_cluster_ip(spec.value) else ('externalIPs', 'is')
     if spec[ignored]:
         obj.warn(f'spec.{ignored} is ignored when spec.type {when} "ExternalName"')
+    if spec.get('trafficDistribution') == 'PreferClose' and obj.gates.is_open('PreferClose gets a warning'):
+        spec['trafficDistribution'].warn('"PreferClose" is deprecated; use "PreferSameZone"')
+    if spec.get('type') == 'ClusterIP' and spec.get('clusterIP') == HEADLESS:
+        _warn_headless(spec)
+    elif spec['externalIPs'] and has_cluster_ip(spec.value) and obj.gates.is_open('externalIPs get a warning'):
+        obj.warn('spec.externalIPs is deprecated and may no longer be implemented in some clusters')
+
+
+def _warn_headless(spec: Field) -> None:
+    if spec.gates.is_open('settings that a headless Service ignores get a warning'):
+        affinity = ['SessionAffinity'] if spec.get('sessionAffinity') != 'None' else []
+        for key in (*(field.key for field in spec.filled('loadBalancerIP', 'externalIPs')), *affinity):
+            spec.parent.warn(f'spec.{key} is ignored for headless services')

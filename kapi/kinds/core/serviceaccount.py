@@ -27,5 +27,13 @@ KIND = Kind(
     resource=gvk.SERVICEACCOUNTS,
     strategy=ServiceAccountStrategy(),
     short=('sa',),
-    columns=(Col('Secrets', count_of('secrets'), 'string', description='Number of secrets it may use.'), AGE),
+    columns=(
+        Col(
+            'Secrets',
+            count_of('secrets'),
+            description='Number of secrets it may use.',
+            until='ServiceAccounts show no count of secrets',
+        ),
+        AGE,
+    ),
 )

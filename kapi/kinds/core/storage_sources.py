@@ -102,7 +102,8 @@ def only_source(holder: Field, order: Sequence[str]) -> Field | None:
 
 
 def check_driver_name(name: Field) -> None:
-    name.require()
+    if not name.require() and name.gates.is_open('errors are not repeated'):
+        return
     name.max_bytes(63)
     name.matches(lambda text: names.dns_subdomain(text.lower()))
 

@@ -8,7 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.kinds.rules import PROTOCOLS, warn_ip
+from kapi.kinds.rules import PROTOCOLS, check_ip, warn_ip
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -71,16 +71,16 @@ def _endpoint(endpoint: Field, kind: str) -> None:
             _ip(address, kind)
     endpoint['nodeName'].if_set()
     endpoint['hostname'].if_set(names.dns_label)
-    zones = endpoint['hints']['forZones']
-    zones.max_items(HINTS_MAX)
-    unique(zone['name'] for zone in zones)
-    for zone in zones:
-        zone['name'].matches(names.label_value)
+    for hints in endpoint['hints'].present('forZones', 'forNodes'):
+        hints.max_items(HINTS_MAX)
+        unique(hint['name'] for hint in hints)
+        for hint in hints:
+            hint['name'].matches(names.label_value if hints.key == 'forZones' else names.dns_subdomain)
 
 
 def _ip(address: Field, family: str) -> None:
     if formats.ip(address.text):
-        address.matches(formats.ip)
+        check_ip(address)
     elif family == 'IPv6' and (canonical := str(formats.parse_ip(address.text))) != address.text:
         address.invalid(f'must be in canonical form ("{canonical}")')
     else:

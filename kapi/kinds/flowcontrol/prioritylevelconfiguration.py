@@ -10,6 +10,7 @@ from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.flowcontrol.flowschema import EXEMPT, GROUP, FlowControlStrategy
 from kapi.kinds.printing import AGE, NONE, text
+from kapi.kinds.rules import DECLARATIVE
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, name_of
@@ -37,7 +38,7 @@ class PriorityLevelConfigurationStrategy(FlowControlStrategy):
 
     def check(self, obj: Field) -> None:
         spec, kind = obj['spec'], obj['spec']['type']
-        kind.exactly('Exempt', 'Limited')
+        _type(kind, 'Exempt', 'Limited')
         self.check_mandatory(obj, *(['exempt'] if name_of(obj.value) == EXEMPT else []))
         if (name_of(obj.value) == EXEMPT) != (kind.value == 'Exempt'):
             kind.invalid("type must be 'Exempt' if and only if name is 'exempt'")
@@ -53,9 +54,13 @@ class PriorityLevelConfigurationStrategy(FlowControlStrategy):
                 _response(spec['limited']['limitResponse'])
 
 
+def _type(kind: Field, *supported: str) -> None:
+    (kind.choice if kind.gates.is_open(DECLARATIVE) else kind.exactly)(*supported)
+
+
 def _response(response: Field) -> None:
     kind, queuing = response['type'], response['queuing']
-    kind.exactly('Queue', 'Reject')
+    _type(kind, 'Queue', 'Reject')
     if kind.value == 'Reject':
         queuing.forbid('must be nil if limited.limitResponse.type is not Limited')
     elif kind.value == 'Queue' and queuing.require('must not be empty if limited.limitResponse.type is Limited'):

@@ -8,7 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, text
-from kapi.kinds.rules import balancer_warnings, check_balancer_addresses, check_reference
+from kapi.kinds.rules import balancer_warnings, check_balancer_addresses, check_reference, service_name
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -82,7 +82,7 @@ def _backend(backend: Field) -> None:
     elif resource.given:
         check_reference(resource)
     else:
-        service['name'].name(names.dns_1035_label)
+        service['name'].name(service_name(backend.gates))
         ports = service['port'].filled('name', 'number')
         if not ports:
             backend.required('port name or number is required')

@@ -7,12 +7,13 @@ from datetime import datetime
 from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
-from kapi.kinds.printing import AGE, NONE, text
+from kapi.kinds.printing import AGE, NONE, changed_by, text
 from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind
+from kapi.registry.table import NAME
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, get_path
+from kcore.meta.objects import Obj, annotations_of, get_path, name_of
 
 
 class IngressClassStrategy(BuiltinStrategy):
@@ -40,6 +41,11 @@ class IngressClassStrategy(BuiltinStrategy):
         obj['spec'].immutable('controller')
 
 
+def _name(obj: Obj, _now: datetime) -> str:
+    default = annotations_of(obj).get('ingressclass.kubernetes.io/is-default-class') == 'true'
+    return f'{name_of(obj)} (default)' if default else name_of(obj)
+
+
 def _parameters(obj: Obj, _now: datetime) -> str:
     found = get_path(obj, 'spec.parameters')
     if not found:
@@ -51,7 +57,9 @@ def _parameters(obj: Obj, _now: datetime) -> str:
 KIND = Kind(
     resource=Resource('networking.k8s.io', 'v1', 'ingressclasses', 'IngressClass', namespaced=False),
     strategy=IngressClassStrategy(),
+    name_first=False,
     columns=(
+        *changed_by('IngressClasses show the default, and Nodes their architecture', NAME, _name),
         Col('Controller', text('spec.controller'), description='Name of the controller.'),
         Col('Parameters', _parameters, description='Object with more settings.'),
         AGE,

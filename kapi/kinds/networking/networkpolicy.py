@@ -6,7 +6,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
-from kapi.kinds.rules import check_selector, warn_cidr
+from kapi.kinds.rules import DECLARATIVE, check_cidr, check_selector, warn_cidr
 from kapi.registry.kind import Col, Kind
 from kcore.contracts.peers import NAMED_PAIRS_MAX, named_pairs
 from kcore.meta.gvk import NETWORKPOLICIES
@@ -18,6 +18,7 @@ SELECTORS_MAX = 1_000
 
 class NetworkPolicyStrategy(BuiltinStrategy):
     tells_empty = ('spec',)
+    rechecks_name_until = DECLARATIVE
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
@@ -37,11 +38,12 @@ class NetworkPolicyStrategy(BuiltinStrategy):
         else:
             for kind in spec['policyTypes']:
                 kind.one_of('Ingress', 'Egress')
+        stored = {cidr.text for cidr in _ranges(spec.stored)}
         for rule in spec.each('ingress', 'egress'):
             for port in rule['ports']:
                 _port(port)
             for peer in rule.each('from', 'to'):
-                _peer(peer)
+                _peer(peer, stored)
         if (count := _selectors(spec.value)) > max(SELECTORS_MAX, _selectors(spec.old or {})):
             spec.forbidden(f'the rules have {count} peers with selectors, the limit is {SELECTORS_MAX}')
         egress = spec['egress']
@@ -49,10 +51,13 @@ class NetworkPolicyStrategy(BuiltinStrategy):
             egress.forbidden(f'the rules have {pairs} pairs of a peer and a named port, the limit is {NAMED_PAIRS_MAX}')
 
     def warn(self, obj: Field) -> None:
-        peers = (peer for rule in obj['spec'].each('ingress', 'egress') for peer in rule.each('from', 'to'))
-        for block in (peer['ipBlock'] for peer in peers if 'ipBlock' in peer):
-            for cidr in (block['cidr'], *block['except']):
-                warn_cidr(cidr)
+        for cidr in _ranges(obj['spec']):
+            warn_cidr(cidr)
+
+
+def _ranges(spec: Field) -> list[Field]:
+    peers = (peer for rule in spec.each('ingress', 'egress') for peer in rule.each('from', 'to'))
+    return [cidr for peer in peers for block in peer.present('ipBlock') for cidr in (block['cidr'], *block['except'])]
 
 
 def _selectors(spec: Obj) -> int:
@@ -73,17 +78,18 @@ def _port(port: Field) -> None:
         end.invalid(f'may not be specified when `port` is {"non-numeric" if start.given else "not specified"}')
 
 
-def _peer(peer: Field) -> None:
+def _peer(peer: Field, stored: set[str]) -> None:
     peer.require('must specify a peer')
     for selector in peer.present('podSelector', 'namespaceSelector'):
         check_selector(selector)
     for block in peer.present('ipBlock'):
         if len(peer) > 1:
             peer.forbidden('may not specify both ipBlock and another peer')
-        block['cidr'].name(formats.cidr)
+        if block['cidr'].require():
+            check_cidr(block['cidr'], stored)
         whole = formats.parse_cidr(block['cidr'].text)
         for excepted in block['except'] if whole else ():
-            excepted.matches(formats.cidr)
+            check_cidr(excepted, stored)
             part = formats.parse_cidr(excepted.text)
             if whole and part and (part.network_address not in whole or part.prefixlen <= whole.prefixlen):
                 excepted.invalid('must be a strict subset of `cidr`')

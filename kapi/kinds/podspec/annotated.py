@@ -13,6 +13,7 @@ from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
 from kapi.kinds.podspec.placement import check_tolerations
 from kapi.schemas import schema_for
 from kapi.schemas.decode import DecodeError, conform
+from kcore.features.gates import Gates
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, annotations_of, spec_of
 
@@ -21,6 +22,7 @@ APPARMOR = 'container.apparmor.security.beta.kubernetes.io/'
 SECCOMP_POD = 'seccomp.security.alpha.kubernetes.io/pod'
 SECCOMP_CONTAINER = 'container.seccomp.security.alpha.kubernetes.io/'
 APPARMOR_DEPRECATED = 'deprecated since v1.30; use the "appArmorProfile" field instead'
+FIELDS_ONLY = 'AppArmor fields are not copied to annotations'
 _TOLERATIONS = 'scheduler.alpha.kubernetes.io/tolerations'
 _DELETION_COST = 'controller.kubernetes.io/pod-deletion-cost'
 _INTEGER = re.compile('0|(-0*|(?!0))[0-9]{1,10}')
@@ -110,8 +112,8 @@ def check_annotation_update(pod: Field) -> None:
             note.forbidden(f'may not {"add" if note.old is None else "remove or update"} {what}')
 
 
-def match_apparmor(pod: Obj) -> Iterator[str]:
-    """Fill in a new pod's annotations from its fields, and the reverse. Yields warnings about the annotations.
+def match_apparmor(pod: Obj, gates: Gates) -> Iterator[str]:
+    """Fill in a new pod's fields from its annotations, and at first the reverse too. Yields warnings.
 
     Source: pkg/registry/core/pod/strategy.go.
     """
@@ -122,7 +124,11 @@ def match_apparmor(pod: Obj) -> Iterator[str]:
             continue
         key, own = APPARMOR + container.get('name', ''), container.get('securityContext', {}).get('appArmorProfile')
         if key not in notes:
-            if (own or shared) and (text := _annotation_of(shared if own is None else own)):
+            if (
+                (own or shared)
+                and not gates.is_open(FIELDS_ONLY)
+                and (text := _annotation_of(shared if own is None else own))
+            ):
                 pod['metadata'].setdefault('annotations', {})[key] = text
         elif own is None and (profile := profile_of(notes[key])) != shared:
             if profile and notes[key] not in {'docker/default', 'localhost/'}:

@@ -6,8 +6,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from kapi.kinds import formats
 from kapi.kinds.field import Field, repeated, unique
+from kapi.kinds.podspec.claims import check_used_claims
 from kapi.kinds.podspec.defaults import PROBES
 from kapi.kinds.podspec.environment import check_env, check_env_from
+from kapi.kinds.podspec.restarts import check_restarts
 from kapi.kinds.podspec.security import check_container_security, pod_spec_of
 from kapi.kinds.resources import check_resources
 from kapi.kinds.rules import PROTOCOLS
@@ -15,6 +17,7 @@ from kcore.meta import names
 from kcore.meta.objects import Obj
 
 PULL_POLICIES = ('Always', 'IfNotPresent', 'Never')
+_NO_DEVICES = 'pods with their own users have no block devices'
 _NOT_EPHEMERAL = 'cannot be set for an Ephemeral Container'
 
 
@@ -26,17 +29,15 @@ def check_containers(spec: Field, volumes: Mapping[str, Obj]) -> None:
     unique((*main, *init, *ephemeral), 'name')
     _host_ports(main)
     for container in main:
-        for policy in container.present('restartPolicy'):
-            policy.forbidden('may not be set for non-init containers')
+        check_restarts(container, init=False)
         _probes_and_hooks(container, spec)
     for container in init:
         _host_ports([container.named(0)])  # upstream reports each as the first
-        container['restartPolicy'].one_of('Always')
+        check_restarts(container, init=True)
         if container.get('restartPolicy') == 'Always':
             _probes_and_hooks(container, spec)
         else:
-            for field in container.present('lifecycle', *PROBES):
-                field.forbidden('may not be set for init containers without restartPolicy=Always')
+            _runs_once(container)
     if ephemeral:
         _ephemeral(ephemeral, {container.get('name') for container in (*main, *init)})
 
@@ -50,16 +51,28 @@ def _container(container: Field, volumes: Mapping[str, Obj]) -> None:
     for key, check in _CHECKS.items():
         if given.get(key):
             check(container[key])
+    if 'claims' in given.get('resources', ()):
+        check_used_claims(container['resources']['claims'], pod_spec_of(container))
     if 'volumeMounts' in given:
         _mounts(container, volumes)
     if 'volumeDevices' in given:
         _devices(container, volumes)
 
 
+def _runs_once(container: Field) -> None:
+    for field in container.present('lifecycle', *PROBES):
+        field.forbidden('may not be set for init containers without restartPolicy=Always')
+    for policy in (resize['restartPolicy'] for resize in container.each('resizePolicy')):
+        if policy.value == 'RestartContainer' and policy.gates.is_open(
+            'init containers are never restarted for a resize'
+        ):
+            policy.invalid("must not be set to 'RestartContainer' for non-sidecar initContainers")
+
+
 def _ephemeral(containers: Sequence[Field], targets: Collection[str]) -> None:
     for container in containers:
         pointers = container.present('lifecycle', 'restartPolicy', *PROBES)
-        for field in (*container.filled('ports', 'resources', 'resizePolicy'), *pointers):
+        for field in (*container.filled('ports', 'resources', 'resizePolicy', 'restartPolicyRules'), *pointers):
             field.forbidden(_NOT_EPHEMERAL)
         for mount in container['volumeMounts']:
             for field in mount.filled('subPath', 'subPathExpr'):
@@ -119,6 +132,8 @@ def _mount_options(mount: Field, container: Field) -> None:
 
 def _devices(container: Field, volumes: Mapping[str, Obj]) -> None:
     devices, mounts = container['volumeDevices'], container['volumeMounts']
+    if pod_spec_of(container).get('hostUsers') is False and devices.gates.is_open(_NO_DEVICES):
+        devices.forbidden('when `hostUsers` is false')
     _disjoint(mounts, 'mountPath', devices, 'devicePath')
     _disjoint(devices, 'devicePath', mounts, 'mountPath')
     for key in ('name', 'devicePath'):

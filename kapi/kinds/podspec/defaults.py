@@ -12,8 +12,10 @@ from typing import Any
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.claim_spec import default_claim_spec
 from kapi.kinds.core.storage_sources import default_storage_source
+from kapi.kinds.podspec.pod_resources import default_pod_resources
 from kapi.kinds.resources import normalize_resources
 from kcore.contracts.programs import is_machine_program
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, annotations_of
 from kcore.meta.quantity import QuantityError, served
 
@@ -22,6 +24,8 @@ SCHEDULER = 'default-scheduler'
 FILE_MODE = 0o644
 TOKEN_EXPIRATION_S = 3600
 CONTAINER_LISTS = ('initContainers', 'containers', 'ephemeralContainers')
+LATE_DEFAULTS = 'PodLevelResourcesFixDefaulting'
+"""The gate with which a pod's own resources get their defaults after admission, and only on a create or a resize."""
 PROBES = ('livenessProbe', 'readinessProbe', 'startupProbe')
 _INIT_ANNOTATIONS = tuple(
     f'pod.{stage}.kubernetes.io/init-container{end}' for stage in ('alpha', 'beta') for end in ('s', '-statuses')
@@ -43,9 +47,9 @@ def containers_of(spec: Obj) -> list[Obj]:
     return found
 
 
-def default_pod(pod: Obj) -> None:
+def default_pod(pod: Obj, gates: Gates) -> None:
     """Defaults of a Pod object; a superset of those of a template."""
-    default_template(pod)
+    default_template(pod, gates)
     spec = pod['spec']
     spec.setdefault('enableServiceLinks', True)
     if spec['terminationGracePeriodSeconds'] < 0:
@@ -55,12 +59,14 @@ def default_pod(pod: Obj) -> None:
         if spec.get('hostNetwork'):
             for port in container.get('ports') or ():
                 fill_empty(port, hostPort=port.get('containerPort', 0))
+    if 'resources' in spec and gates.is_open('PodLevelResources') and not gates.is_open(LATE_DEFAULTS):
+        default_pod_resources(spec, thorough=False)
 
 
-def default_template(template: Obj | None) -> None:
+def default_template(template: Obj | None, gates: Gates) -> None:
     """Defaults of a PodTemplateSpec."""
     if template is not None:
-        default_pod_spec(ensure_spec(template))
+        default_pod_spec(ensure_spec(template), gates)
         drop_init_annotations(template)
 
 
@@ -73,7 +79,7 @@ def drop_init_annotations(template: Obj) -> None:
             del template['metadata']['annotations']
 
 
-def default_pod_spec(spec: Obj) -> None:
+def default_pod_spec(spec: Obj, gates: Gates) -> None:
     fill_empty(spec, dnsPolicy='ClusterFirst', restartPolicy='Always', schedulerName=SCHEDULER)
     put_defaults(spec, terminationGracePeriodSeconds=GRACE_PERIOD_S, securityContext={})
     _service_account(spec)
@@ -81,6 +87,8 @@ def default_pod_spec(spec: Obj) -> None:
         default_container(container)
     for volume in spec.get('volumes') or ():
         default_volume(volume)
+        if 'image' in volume and gates.is_open('ImageVolume'):
+            fill_empty(volume['image'], pullPolicy=pull_policy(volume['image'].get('reference') or ''))
     normalize_resources(spec.get('overhead'))
     if 'resources' in spec:
         normalize_resources(spec['resources'].get('limits'))
@@ -109,6 +117,8 @@ def default_container(container: Obj) -> None:
     for env in container.get('env') or ():
         if source := env.get('valueFrom'):
             _field_ref(source.get('fieldRef'))
+            if 'fileKeyRef' in source:
+                put_defaults(source['fileKeyRef'], optional=False)
     resources = container.setdefault('resources', {})
     normalize_resources(resources.get('limits'))
     normalize_resources(resources.get('requests'))

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from kapi.kinds import formats
 from kapi.kinds.field import Field
+from kapi.kinds.podspec.security import pod_spec_of
 from kapi.kinds.resources import CONTAINER_RESOURCES
 from kcore.meta import names
 from kcore.meta.quantity import served
@@ -25,14 +26,31 @@ _ENV_FIELDS = (
 _KNOWN_FIELDS = frozenset({*_ENV_FIELDS, *_MAPS, 'spec.restartPolicy', 'spec.schedulerName', 'status.phase'})
 _RESOURCES = sorted(f'{side}.{name}' for side in ('limits', 'requests') for name in CONTAINER_RESOURCES)
 _BYTE_DIVISORS = ('1', '1k', '1M', '1G', '1T', '1P', '1E', '1Ki', '1Mi', '1Gi', '1Ti', '1Pi', '1Ei')
+_SOURCES = ('fieldRef', 'resourceFieldRef', 'configMapKeyRef', 'secretKeyRef', 'fileKeyRef')
 _ONLY_ONE = 'may not have more than one field specified at a time'
 
 
 def check_env(env: Field) -> None:
+    files: list[Field] = []
     for variable in env:
         variable.has_name('name', names.env_name)
         if 'valueFrom' in variable.value:
-            _value_from(variable['valueFrom'])
+            _value_from(source := variable['valueFrom'])
+            files += source.present('fileKeyRef')
+    if files:
+        _files(files, pod_spec_of(env.parent))
+
+
+def _files(refs: Sequence[Field], spec: Field) -> None:
+    volumes = {volume.get('name', ''): volume for volume in spec.get('volumes') or ()}
+    for ref in refs:
+        ref['key'].name(names.env_name)
+        ref['path'].name(formats.no_backsteps)
+        (name := ref['volumeName']).name(names.dns_label)
+        if name.text not in volumes:
+            name.not_found()
+        elif 'emptyDir' not in volumes[name.text]:
+            name.invalid('referenced volume must be of type emptyDir')
 
 
 def check_env_from(sources: Field) -> None:
@@ -46,11 +64,10 @@ def check_env_from(sources: Field) -> None:
 
 
 def _value_from(source: Field) -> None:
-    refs = source.present('fieldRef', 'resourceFieldRef', 'configMapKeyRef', 'secretKeyRef')
+    refs = source.present(*_SOURCES)
     if not refs:
-        source.holding('').invalid(
-            'must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`'
-        )
+        *others, last = (f'`{key}`' for key in _SOURCES if key != 'fileKeyRef' or source.gates.is_open('EnvFiles'))
+        source.holding('').invalid(f'must specify one of: {", ".join(others)} or {last}')
     elif source.parent['value']:
         source.holding('').invalid('may not be specified when `value` is not empty')
     elif len(refs) > 1:
@@ -60,7 +77,7 @@ def _value_from(source: Field) -> None:
             check_field_ref(ref, _ENV_FIELDS)
         elif ref.key == 'resourceFieldRef':
             check_resource_ref(ref, in_volume=False)
-        else:
+        elif ref.key != 'fileKeyRef':
             ref['name'].matches(names.dns_subdomain)
             ref['key'].name(names.config_key)
 

@@ -7,12 +7,14 @@ from collections.abc import Iterator
 
 from kapi.kinds.field import Field, Root, repeated
 from kapi.kinds.rules import check_requirement, check_selector
+from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj, labels_of
 
 EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')
 REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
 PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
+_MERGED_SPREAD = 'MatchLabelKeysInPodTopologySpreadSelectorMerge'
 _IN_SELECTOR = 'exists in both matchLabelKeys and labelSelector'
 _NO_SELECTOR = 'must not be specified when labelSelector is not set'
 
@@ -83,11 +85,17 @@ def _node_term(term: Field) -> None:
 
 
 def _pod_term(term: Field) -> None:
-    selector = term['labelSelector']
-    check_selector(selector)
+    check_selector(term['labelSelector'])
     check_selector(term['namespaceSelector'])
     for namespace in term['namespaces']:
         term['namespace'].holding(namespace.value).matches(names.dns_label)
+    _label_keys(term)
+    term['topologyKey'].require('can not be empty')
+    term['topologyKey'].matches(names.label_key)
+
+
+def _label_keys(term: Field) -> None:
+    selector = term['labelSelector']
     for keys in term.filled('matchLabelKeys', 'mismatchLabelKeys'):
         if not selector.given:
             keys.forbidden(_NO_SELECTOR)
@@ -99,8 +107,6 @@ def _pod_term(term: Field) -> None:
             Field(key.value, term, key.key).invalid(_IN_SELECTOR)
         if key.value in mismatched:
             key.invalid('exists in both matchLabelKeys and mismatchLabelKeys')
-    term['topologyKey'].require('can not be empty')
-    term['topologyKey'].matches(names.label_key)
 
 
 def _uses(selector: Field) -> Counter[str]:
@@ -108,15 +114,26 @@ def _uses(selector: Field) -> Counter[str]:
     return Counter([*(selector.get('matchLabels') or ()), *(e.get('key') for e in selector['matchExpressions'])])
 
 
-def merge_label_keys(pod: Obj) -> None:
-    """Turn the label keys of a new pod's affinity terms into requirements. Source: registry/core/pod/strategy.go."""
-    labels = labels_of(pod)
-    for term in pod_affinity_terms(Root(pod)['spec']['affinity']):
+def merge_label_keys(pod: Obj, gates: Gates) -> None:
+    """Turn the label keys of a new pod's terms into requirements. Source: pkg/registry/core/pod/strategy.go."""
+    labels, spec = labels_of(pod), Root(pod)['spec']
+    spread = spec['topologySpreadConstraints'] if gates.is_open(_MERGED_SPREAD) else ()
+    for term in (*pod_affinity_terms(spec['affinity']), *spread):
         for key in term.each('matchLabelKeys', 'mismatchLabelKeys'):
             if key.value in labels and 'labelSelector' in term:
                 operator = 'In' if key.parent.key == 'matchLabelKeys' else 'NotIn'
                 requirement = {'key': key.value, 'operator': operator, 'values': [labels[key.value]]}
                 term.get('labelSelector').setdefault('matchExpressions', []).append(requirement)
+
+
+def _unmerged_label_keys(constraint: Field) -> None:
+    keys, uses = constraint['matchLabelKeys'], _uses(constraint['labelSelector'])
+    if keys and 'labelSelector' not in constraint:
+        keys.forbidden(_NO_SELECTOR)
+    for key in keys:
+        key.matches(names.label_key)
+        if uses[key.value]:
+            key.invalid(_IN_SELECTOR)
 
 
 def check_spread(constraints: Field) -> None:
@@ -132,13 +149,7 @@ def check_spread(constraints: Field) -> None:
             policy.one_of('Honor', 'Ignore')
         check_selector(constraint['labelSelector'])
         constraint['topologyKey'].require('can not be empty')
-        keys, uses = constraint['matchLabelKeys'], _uses(constraint['labelSelector'])
-        if keys and 'labelSelector' not in constraint:
-            keys.forbidden(_NO_SELECTOR)
-        for key in keys:
-            key.matches(names.label_key)
-            if uses[key.value]:
-                key.invalid(_IN_SELECTOR)
+        (_label_keys if constraint.gates.is_open(_MERGED_SPREAD) else _unmerged_label_keys)(constraint)
     for constraint in repeated(reversed(list(constraints)), 'topologyKey', 'whenUnsatisfiable'):
         pair = f'{{{constraint["topologyKey"].text}, {constraint["whenUnsatisfiable"].text}}}'
         constraint['{topologyKey, whenUnsatisfiable}'].holding(pair).duplicate()

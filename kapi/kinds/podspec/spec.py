@@ -7,13 +7,15 @@ from collections.abc import Callable
 from kapi.kinds import formats
 from kapi.kinds.field import INT32_MAX, Field, unique
 from kapi.kinds.podspec.annotated import check_pod_annotations, check_profiles_agree
+from kapi.kinds.podspec.claims import check_pod_claims
 from kapi.kinds.podspec.containers import check_containers
 from kapi.kinds.podspec.placement import check_affinity, check_spread, check_tolerations
+from kapi.kinds.podspec.pod_resources import check_pod_resources
 from kapi.kinds.podspec.security import check_os, check_pod_security
 from kapi.kinds.podspec.sizes import check_sizes
 from kapi.kinds.podspec.volumes import check_volumes
-from kapi.kinds.resources import check_overhead, check_resources
-from kapi.kinds.rules import check_annotations, check_labels
+from kapi.kinds.resources import check_overhead
+from kapi.kinds.rules import check_annotations, check_ip, check_labels
 from kcore.meta import names
 
 
@@ -68,7 +70,7 @@ def _dns_config(config: Field) -> None:
     if len(' '.join(searches.value or ())) > 2048:
         searches.invalid('must not have more than 2048 characters (including spaces) in the search list')
     for server in servers:
-        server.matches(formats.legacy_ip)
+        check_ip(server, formats.legacy_ip)
     for search in searches:
         search.matches(formats.search_domain)
     for option in config['options']:
@@ -85,9 +87,16 @@ def _host_network(shared: Field) -> None:
 
 def _host_aliases(aliases: Field) -> None:
     for alias in aliases:
-        alias['ip'].matches(formats.legacy_ip)
+        check_ip(alias['ip'], formats.legacy_ip)
         for host in alias['hostnames']:
             host.matches(names.dns_subdomain)
+
+
+def _hostname_override(name: Field) -> None:
+    for other in name.parent.filled('setHostnameAsFQDN', 'hostNetwork'):
+        name.forbidden(f'may not be specified when {other.key} is true')
+    name.max_bytes(64)
+    name.matches(names.dns_subdomain)
 
 
 def _readiness_gates(gates: Field) -> None:
@@ -110,6 +119,7 @@ _CHECKS: dict[str, Callable[[Field], None]] = {
     'hostAliases': _host_aliases,
     'hostNetwork': _host_network,
     'hostname': lambda name: name.optional(names.dns_label),
+    'hostnameOverride': _hostname_override,
     'nodeName': Field.optional,
     'nodeSelector': check_labels,
     'os': check_os,
@@ -117,7 +127,8 @@ _CHECKS: dict[str, Callable[[Field], None]] = {
     'preemptionPolicy': lambda policy: policy.choice('PreemptLowerPriority', 'Never'),
     'priorityClassName': Field.optional,
     'readinessGates': _readiness_gates,
-    'resources': check_resources,
+    'resourceClaims': check_pod_claims,
+    'resources': check_pod_resources,
     'restartPolicy': lambda policy: policy.choice('Always', 'OnFailure', 'Never'),
     'runtimeClassName': Field.if_set,
     'schedulingGates': _scheduling_gates,

@@ -7,7 +7,7 @@ from kapi.kinds import formats
 from kapi.kinds.compare import without
 from kapi.kinds.core.claim_spec import check_claim_spec
 from kapi.kinds.core.storage_sources import POD_SOURCES, check_storage_source, only_source
-from kapi.kinds.field import Field
+from kapi.kinds.field import Field, Root
 from kapi.kinds.podspec.defaults import FILE_MODE
 from kapi.kinds.podspec.environment import FILE_FIELDS, check_field_ref, check_resource_ref
 from kapi.kinds.rules import check_annotations, check_labels, check_token_lifetime
@@ -43,6 +43,10 @@ def _source(source: Field) -> None:
                 source['sizeLimit'].forbidden('SizeLimit field must be a valid resource quantity')
         case 'persistentVolumeClaim':
             source['claimName'].require()
+        case 'image':
+            if isinstance(source.parent.parent.parent.parent, Root):  # a template may leave it to its controller
+                source.has('reference')
+            source['pullPolicy'].choice('Always', 'IfNotPresent', 'Never')
         case 'ephemeral':
             _claim_template(source['volumeClaimTemplate'])
         case _:

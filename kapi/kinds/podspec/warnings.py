@@ -8,7 +8,14 @@ from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds.core.claim_spec import warn_claim_spec
 from kapi.kinds.core.storage_sources import warn_storage_source
 from kapi.kinds.field import Field, Root, repeated
-from kapi.kinds.podspec.annotated import APPARMOR, APPARMOR_DEPRECATED, SECCOMP_CONTAINER, SECCOMP_POD
+from kapi.kinds.podspec.annotated import (
+    APPARMOR,
+    APPARMOR_DEPRECATED,
+    FIELDS_ONLY,
+    SECCOMP_CONTAINER,
+    SECCOMP_POD,
+    profile_of,
+)
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS
 from kapi.kinds.podspec.placement import PREFERRED, REQUIRED, pod_affinity_terms
 from kapi.kinds.resources import warn_fractional_bytes
@@ -33,6 +40,7 @@ _ANNOTATIONS = {
     'security.alpha.kubernetes.io/unsafe-sysctls': _REPLACED.format(11, 'sysctls'),
 }
 _FILE_SOURCES = {'configMap': 'ConfigMap', 'secret': 'Secret', 'downwardAPI': 'DownwardAPI', 'projected': 'Projected'}
+_CERTIFICATE_FILES = {'certificateChainPath': 'chain', 'keyPath': 'key', 'credentialBundlePath': 'credential bundle'}
 _COMPARED_MAX, _WARNINGS_MAX = 16, 1_000
 """Limits on the items compared and on the warnings. Clashes are reported in pairs, so these keep the work linear."""
 
@@ -103,9 +111,12 @@ def _annotations(pod: Field, containers: Sequence[Field]) -> None:
     for key, context in seccomp.items():
         if key in notes and 'seccompProfile' not in context:
             notes.entry(key).warn(_REPLACED.format(27, 'seccompProfile'))
-    for container in containers if not isinstance(pod, Root) and 'appArmorProfile' not in shared else ():
-        note = notes.entry(APPARMOR + container['name'].text)  # `match_apparmor` warns of a Pod's
-        if note.given and 'appArmorProfile' not in container['securityContext']:
+    profile = shared.get('appArmorProfile')
+    for container in () if isinstance(pod, Root) else containers:  # `match_apparmor` warns of a Pod's
+        note = notes.entry(APPARMOR + container['name'].text)
+        if not note.given or 'appArmorProfile' in container['securityContext']:
+            continue
+        if profile is None or (pod.gates.is_open(FIELDS_ONLY) and profile != profile_of(note.text)):
             note.warn(APPARMOR_DEPRECATED)
 
 
@@ -130,21 +141,24 @@ def _volume(volume: Field) -> None:
         if source.key != 'projected':
             files = [(item.get('path', ''), '') for item in source.get('items') or ()]
         else:
-            files = [
-                (item.get('path', ''), f' ({_describe(key, value)})')
-                for part in parts or ()
-                for key, value in part.items()
-                for item in value.get('items') or (value,)
-            ]
+            files = [file for part in parts or () for key, value in part.items() for file in _projected(key, value)]
         if not all(parts or ()):
             volume.at('').warn(f'{title} has no sources provided')
         for overlap in _overlaps(files):
             volume.at('').warn(f'{title}: overlapping paths: {overlap}')
 
 
+def _projected(key: str, source: Obj) -> list[tuple[str, str]]:
+    """The paths of a projected source, each with the words that name its origin."""
+    if key == 'podCertificate':
+        return [(source.get(field, ''), f' (PodCertificate {part})') for field, part in _CERTIFICATE_FILES.items()]
+    return [(item.get('path', ''), f' ({_describe(key, source)})') for item in source.get('items') or (source,)]
+
+
 def _describe(key: str, source: Obj) -> str:
     kind = _FILE_SOURCES.get(key) or key[0].upper() + key[1:]
-    return f'{kind} "{source.get("secretName") or source.get("name")}"' if key in {'configMap', 'secret'} else kind
+    name = source.get('secretName') or source.get('name') or source.get('signerName')
+    return f'{kind} "{name}"' if key in {'configMap', 'secret', 'clusterTrustBundle'} else kind
 
 
 def _overlaps(files: list[tuple[str, str]]) -> Iterator[str]:

@@ -29,6 +29,8 @@ class CSIDriverStrategy(PlainStrategy):
             seLinuxMount=False,
         )
         fill_empty(obj['spec'], volumeLifecycleModes=['Persistent'])
+        if self.gates.is_open('VolumeLimitScaling'):
+            put_defaults(obj['spec'], preventPodSchedulingIfMissing=False)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is not None and new['spec'] != old.get('spec'):  # upstream counts from 0 here
@@ -42,12 +44,23 @@ class CSIDriverStrategy(PlainStrategy):
         unique(request['audience'] for request in spec['tokenRequests'])
         for request in spec['tokenRequests']:
             check_token_lifetime(request['expirationSeconds'])
+        spec['nodeAllocatableUpdatePeriodSeconds'].at_least(10, 'must be greater than or equal to 10 seconds')
+        if (secrets := spec['serviceAccountTokenInSecrets']).given and not spec['tokenRequests']:
+            secrets.invalid('serviceAccountTokenInSecrets is set but no tokenRequests are specified')
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
         spec.immutable('volumeLifecycleModes')
         if spec['attachRequired'].changed:
             spec['attachRequired'].named('attachedRequired').invalid(IMMUTABLE)
+
+    def warn(self, obj: Field) -> None:
+        requests, decided = obj['spec']['tokenRequests'], 'serviceAccountTokenInSecrets' in obj['spec']
+        if requests and requests.changed and not decided and self.gates.is_open('CSIServiceAccountTokenSecrets'):
+            obj.warn(
+                'spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent '
+                'possible logging of tokens in volume attributes'
+            )
 
 
 def _tokens(obj: Obj, _now: datetime) -> str:

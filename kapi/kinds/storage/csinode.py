@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.compare import without
 from kapi.kinds.core.storage_sources import check_driver_name
 from kapi.kinds.field import IMMUTABLE, Field, unique
 from kapi.kinds.printing import AGE, count_of
@@ -32,8 +33,9 @@ class CSINodeStrategy(PlainStrategy):
     def check_update(self, obj: Field) -> None:
         drivers = obj['spec']['drivers']
         before = {driver.get('name'): driver for driver in drivers.old or ()}
+        free = ('allocatable',) if self.gates.is_open('MutableCSINodeAllocatableCount') else ()
         for driver in drivers:
-            if before.get(driver.get('name'), driver.value) != driver.value:
+            if without(before.get(driver.get('name'), driver.value), *free) != without(driver.value, *free):
                 drivers.holding(driver.value).invalid(IMMUTABLE)
 
 

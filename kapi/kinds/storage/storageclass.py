@@ -9,6 +9,7 @@ from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, flag, text
+from kapi.kinds.rules import DECLARATIVE
 from kapi.registry.broken import forbidden
 from kapi.registry.kind import Col, Kind
 from kapi.registry.strategy import Invalid
@@ -44,10 +45,14 @@ class StorageClassStrategy(PlainStrategy):
     def check_update(self, obj: Field) -> None:
         obj.immutable('volumeBindingMode')
         for key in ('parameters', 'provisioner', 'reclaimPolicy'):
-            if obj.get(key) != obj[key].old:
+            if self.gates.is_open(DECLARATIVE):
+                obj.immutable(key)
+            elif obj.get(key) != obj[key].old:
                 obj[key].forbidden(f'updates to {key} are forbidden.')
 
     def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> list[Invalid]:
+        if self.gates.is_open(DECLARATIVE):
+            return []
         return [forbidden(key, f'updates to {key} are forbidden.') for key in fields if not old.get(key)]
 
     def warn(self, obj: Field) -> None:

@@ -8,8 +8,9 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.compare import without
 from kapi.kinds.core.persistentvolume import check_volume_spec
 from kapi.kinds.core.storage_sources import check_driver_name, default_storage_source
-from kapi.kinds.field import Field
+from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.printing import AGE, flag, text
+from kapi.kinds.rules import DECLARATIVE
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA, Invalid
 from kcore.meta import names
@@ -48,6 +49,8 @@ class VolumeAttachmentStrategy(PlainStrategy):
 
     def check_update(self, obj: Field) -> None:
         obj.immutable('spec')
+        if self.gates.is_open(DECLARATIVE):
+            self.check_create(obj)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
         yield from self.validate(new, old)
@@ -57,6 +60,7 @@ class VolumeAttachmentStrategy(PlainStrategy):
         status['attachmentMetadata'].max_bytes(256 * 1024)
         for error in status.present('attachError', 'detachError'):
             error['message'].max_bytes(1024)
+            error['errorCode'].between(0, INT32_MAX)
 
 
 def _inline(spec: Field) -> None:

@@ -20,10 +20,12 @@ from kapi.registry.write import STATUS, Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
+from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import (
     Obj,
     deleting,
+    get_condition,
     is_pod_finished,
     is_pod_ready,
     labels_of,
@@ -42,6 +44,7 @@ ATTEMPTS = 5
 """How often an eviction is retried because the pod changed."""
 
 
+_REFUSES = 'does not allow evicting pods currently'
 DISRUPTED_PODS_MAX = 2_000
 """Evicted pods that a budget's controller has not counted yet; beyond them the eviction is refused."""
 
@@ -154,15 +157,18 @@ async def _take_permission(ctx: Context, budget: Obj, pod: Obj, options: WriteOp
             why = f'The disruption budget {name} is still being processed by the server.'
             raise _violation(why, retry_after_s=RETRY_AFTER_S)
         if allowed <= 0:
-            why = (
-                f'The disruption budget {name} needs {status.get("desiredHealthy", 0)} healthy pods '
-                f'and has {status.get("currentHealthy", 0)} currently'
-            )
+            why = f'The disruption budget {name} {_shortage(budget, ctx.server.gates)}'
             raise _violation(why, retry_after_s=0)  # a header would make clients retry in silence
         disrupted = status.setdefault('disruptedPods', {})
         if len(disrupted) > DISRUPTED_PODS_MAX:
             why = 'DisruptedPods map too big - too many evictions not confirmed by PDB controller'
-            raise Forbidden.on(poddisruptionbudget.KIND.resource, name, why)
+            cause = (
+                f'The disruption budget {name} {_REFUSES}: too many pending evictions not confirmed by PDB controller'
+            )
+            details = (
+                {'causes': _causes(cause)} if ctx.server.gates.is_open('all refused evictions have a cause') else {}
+            )
+            raise Forbidden.on(poddisruptionbudget.KIND.resource, name, why, **details)
         status['disruptionsAllowed'] = allowed - 1
         disrupted[pod_name] = now
         return budget
@@ -171,9 +177,28 @@ async def _take_permission(ctx: Context, budget: Obj, pod: Obj, options: WriteOp
     await ctx.server.registry.update(poddisruptionbudget.KIND, namespace, name, transform, write)
 
 
+def _shortage(budget: Obj, gates: Gates) -> str:
+    """Why a budget allows no disruption."""
+    wanted, healthy = (status_of(budget).get(key, 0) for key in ('desiredHealthy', 'currentHealthy'))
+    counts = f'needs {wanted} healthy pods and has {healthy} currently'
+    if not gates.is_open('refused evictions name the condition of the budget'):
+        return counts
+    condition = get_condition(budget, 'DisruptionAllowed') or {}
+    reason, message = condition.get('reason'), condition.get('status') == 'False' and condition.get('message')
+    if message and reason == 'SyncFailed':
+        return f'{_REFUSES} because it failed sync: {message}'
+    if healthy <= wanted:
+        return counts
+    return f'{_REFUSES} ({reason}): {message}' if message else _REFUSES
+
+
+def _causes(why: str) -> list[Obj]:
+    return [{'reason': 'DisruptionBudget', 'message': why}]
+
+
 def _violation(why: str, *, retry_after_s: int) -> TooManyRequests:
     return TooManyRequests(
         "Cannot evict pod as it would violate the pod's disruption budget.",
         retry_after_s=retry_after_s,
-        causes=[{'reason': 'DisruptionBudget', 'message': why}],
+        causes=_causes(why),
     )

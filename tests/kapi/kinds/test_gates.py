@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import copy
+import itertools
 from typing import Any
 
 import pytest
 
 from kapi.kinds import KINDS, gates
-from kapi.schemas import schema_for
-from kcore.features.gates import gates_of
+from kapi.schemas.builtin import find
+from kcore.features.gates import DEFAULT, gates_of
 from kcore.tasks import BadSetting
 
 PODS = '/api/v1/namespaces/default/pods'
@@ -46,12 +47,39 @@ def test_a_replica_set_keeps_the_template_of_a_deployment_that_is_older_than_the
     assert written(GATED, kind='ReplicaSet', ownerReferences=[{'kind': 'Deployment', 'controller': True}]) == GATED
 
 
-def test_every_gated_path_is_in_the_schema_of_its_kind() -> None:
+def test_every_gated_path_is_in_a_schema_of_its_kind() -> None:
+    releases = [gates_of('1.35'), DEFAULT]  # only 1.35 has `workloadRef`
     for kind in (kind for kind in KINDS if kind.alias is None):
-        for path in (path for paths in gates._closed(kind.resource.kind, OLD).values() for path in paths):
-            nodes = [schema_for(kind.resource).root]
-            for keys in path:
-                nodes = [(node.items or node).fields[key] for node in nodes for key in keys]
+        r = kind.resource
+        closed = gates._closed(r.kind, OLD) | gates._closed(r.kind, gates_of('1.34'))
+        roots = [schema.root for release in releases if (schema := find(r.group, r.version, r.kind, release))]
+        for keys in (keys for paths in closed.values() for path in paths for keys in itertools.product(*path)):
+            nodes = roots
+            for key in keys:
+                nodes = [fields[key] for node in nodes if key in (fields := (node.items or node).fields)]
+            assert nodes, (r.kind, keys)
+
+
+@pytest.mark.parametrize(
+    ('release', 'generation', 'error'),
+    [
+        ('1.33', None, 'metadata.ownerReferences.uid: Invalid value: "": uid must not be empty'),
+        ('1.36', None, 'metadata.ownerReferences.uid: Invalid value: "": must not be empty'),
+        ('1.37', 2, 'metadata.ownerReferences[0].uid: Required value: must not be empty'),
+    ],
+)
+async def test_metadata_follows_the_release(serve: Any, release: str, generation: int | None, error: str) -> None:
+    path, owner = (
+        '/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers',
+        {'apiVersion': 'a/v1', 'kind': 'A', 'name': 'a'},
+    )
+    async with serve(kubernetes_version=release) as world:
+        api = await world.user('admin', 'system:masters')
+        await api.post(path, {'metadata': {'name': 'h'}, 'spec': {'scaleTargetRef': owner, 'maxReplicas': 1}})
+        changed = await api.patch(f'{path}/h', {'spec': {'maxReplicas': 2}})
+        assert changed.json['metadata'].get('generation') == generation
+        refused = await api.patch(f'{path}/h', {'metadata': {'ownerReferences': [owner]}})
+        assert refused.json['message'].endswith(error)
 
 
 @pytest.mark.parametrize('opened', [True, False])

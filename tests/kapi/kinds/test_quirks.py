@@ -35,7 +35,6 @@ async def test_an_empty_list_or_map_is_a_change_where_upstream_compares_by_refle
         await generation(hooks, [{'op': 'add', 'path': '/webhooks/0/matchConditions', 'value': []}], 'json-patch') == 2
     )
     for path, field in (
-        (await stored(api, 'storageclasses'), 'parameters'),
         (await stored(api, 'configmaps', immutable=True), 'binaryData'),
         (await stored(api, 'secrets', immutable=True), 'data'),
     ):
@@ -43,6 +42,15 @@ async def test_an_empty_list_or_map_is_a_change_where_upstream_compares_by_refle
     mutable = {'metadata': {'name': 'b'}, 'data': {}}
     await api.post(f'{CORE}/configmaps', mutable)
     assert (await api.put(f'{CORE}/configmaps/b', mutable)).status == 200
+
+
+@pytest.mark.parametrize(('release', 'status'), [('1.35', 422), ('1.36', 200)])
+async def test_empty_parameters_are_a_change_of_a_storage_class_until_they_are_compared_by_meaning(
+    serve, release, status
+):
+    async with serve(kubernetes_version=release) as world:
+        api = await world.user('admin', 'system:masters')
+        assert (await api.patch(await stored(api, 'storageclasses'), {'parameters': {}})).status == status
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 from kapi.kinds import GOVERNING, KINDS
+from kcore.features.gates import gates_of
 from tests.hush import MARK
 
 NOW = datetime(2026, 1, 1, 1, tzinfo=UTC)
@@ -26,8 +27,8 @@ def made(plural, **fields):
     return obj
 
 
-def broken(plural, obj, old=None):
-    return [(i.field, i.message) for i in BY_PLURAL[plural].strategy.validate(obj, old)]
+def broken(plural, obj, old=None, release=''):
+    return [(i.field, i.message) for i in BY_PLURAL[plural].under(gates_of(release)).strategy.validate(obj, old)]
 
 
 def cells(plural, obj):
@@ -57,7 +58,9 @@ def test_a_statefulset_changes_only_what_upstream_allows():
     new['spec']['replicas'] = 3
     assert broken('statefulsets', new, good) == []
     new['spec']['serviceName'] = 't'
-    assert broken('statefulsets', new, good)[0][1].startswith('Forbidden: updates to statefulset spec for fields other')
+    assert broken('statefulsets', new, good, '1.36')[0][1].startswith(
+        'Forbidden: updates to statefulset spec for fields other'
+    )
 
 
 def test_a_jobs_default_selector_uses_its_uid():
@@ -197,7 +200,7 @@ def test_each_kind_validates_names_by_its_own_rule():
     assert broken('roles', role) == []
     service = made('services', spec={'ports': [{'port': 1}]})
     service['metadata']['name'] = '1x'
-    assert 'a DNS-1035 label must consist' in broken('services', service)[0][1]
+    assert 'a DNS-1035 label must consist' in broken('services', service, release='1.35')[0][1]
 
 
 def test_an_event_must_be_in_the_namespace_of_its_object():
@@ -223,7 +226,8 @@ def test_the_endpoints_column_shows_three_addresses_and_counts_the_rest():
 
 def test_an_autoscaler_without_metrics_defaults_to_cpu():
     hpa = made(
-        'horizontalpodautoscalers', spec={'maxReplicas': 3, 'scaleTargetRef': {'kind': 'Deployment', 'name': 'web'}}
+        'horizontalpodautoscalers',
+        spec={'maxReplicas': 3, 'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web'}},
     )
     found = cells('horizontalpodautoscalers', hpa)
     assert (found['Reference'], found['Targets'], found['MinPods']) == ('Deployment/web', 'cpu: <unknown>/80%', '1')

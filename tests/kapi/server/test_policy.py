@@ -151,6 +151,31 @@ async def test_an_unready_pod_can_be_evicted_without_using_the_budget(api, polic
     assert (await api.get(f'{BUDGETS}/b')).json['status'].get('disruptedPods') is None
 
 
+@pytest.mark.parametrize(
+    ('release', 'ending', 'causes'),
+    [('1.34', 'needs 1 healthy pods and has 0 currently', 0), ('1.37', 'because it failed sync: no scale', 1)],
+)
+async def test_a_refused_eviction_says_what_its_release_says(serve, release, ending, causes):
+    """Source: pkg/registry/core/pod/storage/eviction.go, checkAndDecrement."""
+    async with serve(kubernetes_version=release) as world:
+        api = await world.user('admin', 'system:masters')
+        await running_pod(api, ready=True)
+        await api.post(BUDGETS, {'metadata': {'name': 'b'}, 'spec': {'selector': {'matchLabels': {'app': 'x'}}}})
+        now, eviction = (
+            '2026-01-01T00:00:00Z',
+            {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': 'p'}},
+        )
+        failed = {'type': 'DisruptionAllowed', 'status': 'False', 'reason': 'SyncFailed', 'message': 'no scale'}
+        status = {'observedGeneration': 1, 'desiredHealthy': 1, 'conditions': [failed | {'lastTransitionTime': now}]}
+        await api.patch(f'{BUDGETS}/b/status', {'status': status})
+        refused = await api.post(f'{PODS}/p/eviction', eviction)
+        assert refused.json['details']['causes'][0]['message'].endswith(ending)
+        status = {'disruptionsAllowed': 1, 'disruptedPods': {f'p{n}': now for n in range(2001)}}
+        await api.patch(f'{BUDGETS}/b/status', {'status': status})
+        refused = await api.post(f'{PODS}/p/eviction', eviction)
+        assert (refused.status, len(refused.json['details'].get('causes', ()))) == (403, causes)
+
+
 async def test_an_eviction_with_a_version_precondition_is_carried_out(api):
     await running_pod(api, ready=True)
     version = (await api.get(f'{PODS}/p')).json['metadata']['resourceVersion']

@@ -56,7 +56,7 @@ async def test_events_k8s_io_events_are_selected_and_watched_by_their_own_field_
 
 
 async def test_an_autoscaler_written_as_v1_reads_as_v2_and_back(api):
-    spec = {'scaleTargetRef': {'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 3}
+    spec = {'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 3}
     made = await api.post(V1, {'metadata': {'name': 'h'}, 'spec': {**spec, 'targetCPUUtilizationPercentage': 70}})
     assert made.status == 201
     assert made.json['spec']['targetCPUUtilizationPercentage'] == 70
@@ -71,7 +71,11 @@ async def test_an_autoscaler_written_as_v1_reads_as_v2_and_back(api):
 async def test_autoscaler_fields_that_v1_lacks_survive_a_write_through_v1(api):
     target = {'type': 'Utilization', 'averageUtilization': 5}
     memory = {'type': 'Resource', 'resource': {'name': 'memory', 'target': target}}
-    spec = {'scaleTargetRef': {'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 3, 'metrics': [memory]}
+    spec = {
+        'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'd'},
+        'maxReplicas': 3,
+        'metrics': [memory],
+    }
     await api.post(V2, {'metadata': {'name': 'm'}, 'spec': spec})
     seen = (await api.get(f'{V1}/m')).json
     seen['spec']['maxReplicas'] = 9
@@ -83,7 +87,7 @@ async def test_autoscaler_fields_that_v1_lacks_survive_a_write_through_v1(api):
 
 
 async def test_the_annotations_of_a_v1_autoscaler_have_upstreams_form_and_a_broken_one_is_ignored(api):
-    spec = {'scaleTargetRef': {'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 3}
+    spec = {'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 3}
     prefix = 'autoscaling.alpha.kubernetes.io/'
     pods = '[{"type":"Pods","pods":{"metricName":"m","targetAverageValue":"2"}}]'
     notes = {f'{prefix}metrics': pods, f'{prefix}behavior': '{"ScaleUp": 1}', f'{prefix}conditions': '{'}
@@ -99,7 +103,11 @@ async def test_the_annotations_of_a_v1_autoscaler_have_upstreams_form_and_a_brok
 
 
 async def test_an_empty_list_of_scaling_policies_gets_no_default(api):
-    spec = {'scaleTargetRef': {'kind': 'K', 'name': 'd'}, 'maxReplicas': 3, 'behavior': {'scaleUp': {'policies': []}}}
+    spec = {
+        'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'K', 'name': 'd'},
+        'maxReplicas': 3,
+        'behavior': {'scaleUp': {'policies': []}},
+    }
     refused = await api.post(V2, {'metadata': {'name': 'b'}, 'spec': spec})
     assert (refused.status, 'must specify at least one Policy' in refused.text) == (422, True)
 

@@ -9,7 +9,7 @@ statefulsets: *workload
 controllerrevisions: {data: {a: 1}}
 jobs: &job {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
 cronjobs: {spec: {schedule: '@daily', jobTemplate: *job}}
-horizontalpodautoscalers: {spec: {maxReplicas: 2, scaleTargetRef: {kind: K, name: a}}}
+horizontalpodautoscalers: {spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: a/v1, kind: K, name: a}}}
 poddisruptionbudgets: {}
 services: {spec: {ports: [{port: 80}]}}
 endpoints: {subsets: [{addresses: [{ip: 10.0.0.1}]}]}

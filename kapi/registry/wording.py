@@ -1,0 +1,52 @@
+"""How later releases word an error. The checks use the words of the oldest release.
+
+Source: the differences between releases in pkg/apis/*/validation and in apimachinery.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from kapi.registry.strategy import Invalid
+from kcore.features.gates import Gates
+
+_LABEL, _SEARCH_LABEL = '[a-z0-9]([-a-z0-9]*[a-z0-9])?', '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?'
+_OF_LABEL_VALUES = r'([lL]abels|[sS]elector|matchExpressions\[\d+]\.values\[\d+]|\.operator|\.value|forZones.*)$'
+_CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
+    'errors are shorter': (
+        *((rf'ownerReferences\.{key}$', f'{key} must not', 'must not') for key in ('kind', 'name', 'uid')),
+        (r'conditions\[\d+]\.(lastTransitionTime|reason)$', ': must be set', ''),
+        (r'conditions\[\d+]\.type$', ': must not be empty', ''),
+        (r'os\.name$', ': cannot be empty', ''),
+        ('ost(Network|PID|IPC)$', '`pod.Spec.HostUsers`', '`hostUsers`'),
+        (r'searches\[\d+]$', rf'{_LABEL}(\.{_LABEL})*', rf'{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*'),
+        ('completionTime$', 'completionTime cannot be set before startTime', 'must be equal to or after `startTime`'),
+        ('completionTime$', 'completionTime cannot be mutated', 'field is immutable'),
+        ('TerminatedPods$', 'uncountedTerminatedPods needs to be', 'must be'),
+        ('type$', "type must be 'Exempt' if and only if name", "must be 'Exempt' if and only if `name`"),
+    ),
+    'errors speak of label keys and bytes': (
+        ('', 'a qualified name must consist', 'a valid label key must consist'),
+        ('', 'name part must be no more than 63 characters', 'name part must be no more than 63 bytes'),
+        ('', 'prefix part must be no more than 253 characters', 'prefix part must be no more than 253 bytes'),
+        (_OF_LABEL_VALUES, 'must be no more than 63 characters', 'must be no more than 63 bytes'),
+    ),
+    'errors match declarative validation': (('resizePolicy$', 'when `restartPolicy`', 'when pod `restartPolicy`'),),
+    'more errors match declarative validation': (
+        ('^roleRef$', 'cannot change roleRef', 'field is immutable'),
+        (r'^rules\[\d+]\.verbs$', ': verbs must contain at least one value', ''),
+        ('maxReplicas$', ': must be set and greater than 0', ''),
+    ),
+}
+"""By rule: a pattern for the error's field, a part of its message, and the text that replaces this part."""
+
+
+def worded(error: Invalid, gates: Gates) -> Invalid:
+    """The error in the words of the served release."""
+    message = error.message
+    for rule, changes in _CHANGES.items():
+        for field, old, new in changes if gates.is_open(rule) else ():
+            if old in message and re.search(field, error.field):
+                message = new.join(message.rsplit(old, 1))
+    return replace(error, message=message)
