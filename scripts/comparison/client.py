@@ -14,6 +14,7 @@ from urllib.parse import urlencode, urlsplit
 from kapi.schemas import protobuf
 from kclient import kubeconfig
 from kcore.env import Env
+from kcore.features.gates import DEFAULT, Gates
 
 JSON = 'application/json'
 PROTOBUF = 'application/vnd.kubernetes.protobuf'
@@ -56,7 +57,8 @@ class Answer:
 class Client:
     """One connection to the API server of a kubeconfig."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, gates: Gates = DEFAULT) -> None:
+        self.gates = gates
         config = kubeconfig.load(path, Env.real())
         url = urlsplit(config.servers[0])
         self._connection = http.client.HTTPSConnection(url.netloc, context=config.ssl_context(), timeout=TIMEOUT_S)
@@ -85,7 +87,7 @@ class Client:
             watch = response.status == 200 and (request.query.get('watch') or '/watch/' in request.path)
             body = [json.loads(line) for line in data.splitlines()] if watch else json.loads(data)
         elif response.headers.get('Content-Type') == PROTOBUF:
-            body = protobuf.decode(data)
+            body = protobuf.decode(data, gates=self.gates)
         return Answer(response.status, body, tuple(response.headers.get_all('Warning', ())))
 
     def close(self) -> None:

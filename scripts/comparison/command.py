@@ -31,7 +31,7 @@ SHARES = {
 }
 """The generated categories, and how they share the requests of a seed."""
 DOCUMENT = sides.ROOT / 'docs' / 'compatibility.md'
-HEADING = '## Beside the real API server'
+HEADING = '\n### Kubernetes '
 CORPUS = ('corpus-definitions', 'corpus-objects')
 
 
@@ -73,7 +73,7 @@ def _generated(options: argparse.Namespace, catalog: Catalog, corpus: Corpus | N
         subjects = custom if category.startswith('custom-') else builtin
         subjects = [subject for subject in subjects if not options.kind or subject.kind in options.kind]
         requests = round(options.requests * share / sum(shares.values()))
-        yield from generator.Generator(options.seed, options.field).cases(category, subjects, requests)
+        yield from generator.Generator(options.seed, catalog.gates, options.field).cases(category, subjects, requests)
 
 
 def _all(options: argparse.Namespace, catalog: Catalog) -> Iterator[Case]:
@@ -88,20 +88,23 @@ def _all(options: argparse.Namespace, catalog: Catalog) -> Iterator[Case]:
     yield from _generated(options, catalog, corpus)
 
 
-def _publish(options: argparse.Namespace, report: Report, version: str) -> None:
+def _publish(options: argparse.Namespace, report: Report, release: str, version: str) -> None:
+    """Write the section of one release, and keep those of the others."""
     flags = f'--seed {" ".join(map(str, options.seed))} --requests {options.requests}'
+    flags += ' --corpus DIR' * bool(options.corpus) + f' --emulate {options.emulate}' * bool(options.emulate)
     lines = [
-        DOCUMENT.read_text().partition(HEADING)[0].rstrip(), '', HEADING, '',
-        f'The same requests went to kube-apiserver {version} and to ours. Each cell counts the answers that agree.',
-        '[testing.md](testing.md#the-twin) explains the rows and columns.', '',
-        '```sh', f'./scripts/twin {flags}{" --corpus DIR" * bool(options.corpus)} --write', '```', '', *report.table(),
+        release, '', f'The real server was kube-apiserver {version}.', '',
+        '```sh', f'./scripts/twin {flags} --write', '```', '', *report.table(), '',
     ]  # fmt: skip
-    DOCUMENT.write_text('\n'.join(lines) + '\n')
+    start, *sections = DOCUMENT.read_text().split(HEADING)
+    kept = [section for section in sections if not section.startswith(release)]
+    DOCUMENT.write_text(HEADING.join([start, *sorted([*kept, '\n'.join(lines)])]))
 
 
 def main(arguments: list[str]) -> int:
     options = parse(arguments)
-    with sides.both(options.bin, options.real) as (real, ours):
+    gates = options.feature_gates.split(',')
+    with sides.both(options.bin, options.real, release=options.emulate, gates=gates) as (real, ours):
         catalog = Catalog(real.client())
         version = real.client().send(Request('GET', '/version')).body['gitVersion']
         runner = Runner(real, ours, catalog.resources, shrinks=options.shrink)
@@ -111,5 +114,5 @@ def main(arguments: list[str]) -> int:
     failures = [f'FAILED: {failure}' for failure in report.failures()]
     sys.stdout.writelines(f'{line}\n' for line in (*report.details(), '', *report.table(), *failures))
     if options.write:
-        _publish(options, report, version)
+        _publish(options, report, real.gates.release, version)
     return 1 if failures else 0

@@ -16,6 +16,7 @@ from kapi.schemas import protoencode
 from kapi.schemas.builtin import find
 from kapi.schemas.decode import DecodeError, conform
 from kcore import goyaml
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from scripts.comparison.client import JSON, PROTOBUF, Answer
 from scripts.comparison.compare import ABSENT, Path, dotted
@@ -89,6 +90,7 @@ def custom(catalog: Catalog, definition: Obj, bases: Sequence[Obj]) -> Subject:
 @dataclass(frozen=True, slots=True)
 class Generator:
     seeds: Sequence[int]
+    gates: Gates
     field: str = ''
     """A regular expression for the paths to change."""
 
@@ -126,9 +128,9 @@ class Generator:
         edits.sort(key=lambda edit: random.random() * (4 if edit.value else 1))
         for edit in edits[:count]:
             base = subject.base_for(edit, random)
-            if obj := _as_go_holds(edit.applied(base, subject.shape)):
+            if obj := _as_go_holds(edit.applied(base, subject.shape), self.gates):
                 headers = {'Content-Type': PROTOBUF, 'Accept': random.choice((PROTOBUF, JSON))}
-                yield Step(f'{edit}', partial(_post, base, protoencode.encode(obj), headers=headers))
+                yield Step(f'{edit}', partial(_post, base, protoencode.encode(obj, self.gates), headers=headers))
 
     def updates(self, subject: Subject, count: int, random: Random, *, table: bool = False) -> Iterator[Step]:
         """Rounds of dry runs on a stored object, which has some of the fields that the round changes."""
@@ -198,10 +200,10 @@ def _post(base: Obj, body: Any, api: Session, **options: Any) -> Answer:
     return api.send('POST', api.collection(base), body, dryRun='All', **options)
 
 
-def _as_go_holds(obj: Obj) -> Obj | None:
+def _as_go_holds(obj: Obj, gates: Gates) -> Obj | None:
     """The object as a Go client would hold it; None if it does not fit its Go type."""
     group, _, version = obj['apiVersion'].rpartition('/')
-    schema = find(group, version, obj['kind'])
+    schema = find(group, version, obj['kind'], gates)
     assert schema is not None
     try:
         return conform(copy.deepcopy(obj), schema, 'Strict')[0]

@@ -12,7 +12,10 @@ fields:
    loadBalancerClass: a.b/c, nonResourceURLs: /twin, jsonPath: .spec.a, verbs: get, conditionType: a.b/c,
    NFSVolumeSource.path: /a, HostPathVolumeSource.path: /a, LocalVolumeSource.path: /a, ServiceReference.path: /a,
    ResourceFieldSelector.resource: limits.cpu, Sysctl.name: kernel.shm_rmid_forced, QuobyteVolumeSource.registry: 'a:1',
-   LabelSelectorRequirement.operator: Exists, FieldSelectorRequirement.operator: Exists, JSONSchemaProps.type: string}
+   LabelSelectorRequirement.operator: Exists, FieldSelectorRequirement.operator: Exists, JSONSchemaProps.type: string,
+   signerName: a.b/c, declaredFeatures: A, maxExpirationSeconds: 3600, nodeAllocatableUpdatePeriodSeconds: 10,
+   driver: a.b, extendedResourceName: a.b/c, matchAttribute: a.b/c, distinctAttribute: a.b/c, DeviceAttribute.version: 1.0.0,
+   NetworkDeviceData.ips: 10.1.2.3/16, shareID: 0a1b2c3d-0000-1000-8000-000000000000}
 
 # Values of fields for which OpenAPI lists none.
 enums:
@@ -40,7 +43,12 @@ enums:
   MetricTarget.type: [Utilization, Value, AverageValue]
   HPAScalingPolicy.type: [Pods, Percent]
   HPAScalingRules.selectPolicy: [Max, Min, Disabled]
-  Container.restartPolicy: [Always, Never]
+  Container.restartPolicy: [Always, Never, OnFailure]
+  ContainerRestartRule.action: [Restart, RestartAllContainers]
+  ContainerRestartRuleOnExitCodes.operator: [In, NotIn]
+  PodCertificateProjection.keyType: [ED25519, RSA3072]
+  ResourceHealth.health: [Healthy, Unhealthy, Unknown]
+  CrossVersionObjectReference.apiVersion: [v1, apps/v1, a/b/c, /v1]
   PodOS.name: [linux, windows]
   JSONSchemaProps.type: [object, array, string, integer, number, boolean]
 
@@ -105,6 +113,25 @@ definitions:
   NamedRuleWithOperations: [&rule {apiGroups: [twin.invalid], apiVersions: [v1], resources: [a], operations: [CREATE]}]
   ServiceReference: [{name: none, namespace: none}]
   JSONSchemaProps: [{type: string}]
+  ContainerRestartRule: [&restart {action: Restart, exitCodes: {operator: In, values: [1]}}]
+  ContainerRestartRuleOnExitCodes: [{operator: In, values: [1]}]
+  FileKeySelector: [{volumeName: v, path: a, key: a}]
+  ImageVolumeSource: [{reference: a}]
+  PodResourceClaim: [&claimed {name: a, resourceClaimName: a}, {name: a, resourceClaimTemplateName: a}]
+  ResourceHealth: [{resourceID: a, health: Healthy}]
+  DeviceSelector: [&cel {cel: {expression: 'true'}}]
+  DeviceRequest: [&request {name: a, exactly: {deviceClassName: a}}, &ordered {name: a, firstAvailable: [{name: a, deviceClassName: a}]}]
+  DeviceConstraint: [{matchAttribute: a.b/c}, {distinctAttribute: a.b/c}]
+  OpaqueDeviceConfiguration: [&opaque {driver: a.b, parameters: {a: 1}}]
+  DeviceClassConfiguration: &configuration [{opaque: *opaque}]
+  DeviceClaimConfiguration: *configuration
+  DeviceAllocationConfiguration: [{source: FromClaim, opaque: *opaque}]
+  DeviceRequestAllocationResult: [&result {request: a, driver: a.b, pool: a, device: a}]
+  AllocationResult: [{devices: {results: [*result]}}]
+  DeviceAttribute: [{string: a}, {int: 1}, {bool: true}, {version: 1.0.0}]
+  DeviceTaint: [{key: a, effect: NoSchedule}]
+  Mutation: [&mutation {patchType: JSONPatch, jsonPatch: {expression: '[]'}},
+             {patchType: ApplyConfiguration, applyConfiguration: {expression: 'Object{}'}}]
 
 # Valid objects of each kind, without apiVersion and kind. The name is "twin" unless one is given.
 kinds:
@@ -112,6 +139,7 @@ kinds:
     - spec: &pod {containers: [{name: c, image: i}]}
     - spec: {containers: [{name: c, image: 'i:1', volumeMounts: [{name: v, mountPath: /m}], ports: [{containerPort: 80}],
                            resources: {requests: {cpu: 1}, limits: {cpu: 2}}}], volumes: [{name: v, emptyDir: {}}]}
+    - spec: {containers: [{name: c, image: i, resources: {claims: [{name: a}]}}], resourceClaims: [*claimed], resources: {limits: {cpu: 2}}}
   v1 PodTemplate: [{template: &template {metadata: {labels: {a: a}}, spec: *pod}}]
   v1 ReplicationController: [{spec: {template: *template}}]
   v1 ConfigMap: [{data: {a: a}}, {data: {a: a}, binaryData: {b: YQ==}, immutable: true}]
@@ -166,6 +194,9 @@ kinds:
   admissionregistration.k8s.io/v1 ValidatingWebhookConfiguration: *webhooks
   admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy: [{spec: {matchConstraints: {resourceRules: [*rule]}, validations: [{expression: 'true'}]}}]
   admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding: [{spec: {policyName: none, validationActions: [Deny]}}]
+  admissionregistration.k8s.io/v1 MutatingAdmissionPolicy:
+    - spec: {matchConstraints: {resourceRules: [*rule]}, mutations: [*mutation], reinvocationPolicy: Never}
+  admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding: [{spec: {policyName: none}}]
   apiextensions.k8s.io/v1 CustomResourceDefinition:
     - metadata: {name: samples.twin.example}
       spec: {group: twin.example, scope: Namespaced, names: {plural: samples, kind: Sample},
@@ -212,11 +243,19 @@ kinds:
     - {roleRef: {kind: ClusterRole, name: none}, subjects: [{kind: User, name: a}]}
     - {roleRef: {kind: ClusterRole, name: none}, subjects: [{kind: ServiceAccount, name: a, namespace: a}]}
   rbac.authorization.k8s.io/v1 ClusterRoleBinding: *bindings
+  resource.k8s.io/v1 DeviceClass: [{spec: {}}, {spec: {selectors: [*cel], config: *configuration}}]
+  resource.k8s.io/v1 ResourceClaim: [&exact {spec: {devices: {requests: [*request]}}}, &first {spec: {devices: {requests: [*ordered]}}}]
+  resource.k8s.io/v1 ResourceClaimTemplate: [{spec: *exact}, {spec: *first}]
+  resource.k8s.io/v1 ResourceSlice:
+    - spec: {driver: a.b, pool: &pool {name: a, generation: 1, resourceSliceCount: 1}, nodeName: a, devices: [{name: a}]}
+    - spec: {driver: a.b, pool: *pool, allNodes: true, devices: [{name: a, attributes: {a: {string: a}}, capacity: {b: {value: 1Gi}}}]}
+    - spec: {driver: a.b, pool: *pool, nodeSelector: {nodeSelectorTerms: [{matchExpressions: *requirement}]}}
   scheduling.k8s.io/v1 PriorityClass: [{value: 1}]
   storage.k8s.io/v1 CSIDriver: [{spec: {}}]
   storage.k8s.io/v1 CSINode: [{spec: {drivers: [{name: a, nodeID: a}]}}]
   storage.k8s.io/v1 CSIStorageCapacity: [{storageClassName: a}]
   storage.k8s.io/v1 StorageClass: [{provisioner: a.b/c}]
+  storage.k8s.io/v1 VolumeAttributesClass: [{driverName: a, parameters: {a: a}}]
   storage.k8s.io/v1 VolumeAttachment:
     - spec: {attacher: a, nodeName: a, source: {persistentVolumeName: a}}
     - spec: {attacher: a, nodeName: a, source: {inlineVolumeSpec: *inline}}

@@ -63,6 +63,7 @@ class Session:
         self.exchanges: list[Exchange] = []
         self.note = ''
         """Describes the next requests in the report. The two sides' requests are paired by note and order."""
+        self.gates = client.gates
         self._client = client
         self._resources = dict(resources)
         self._namespace = namespace

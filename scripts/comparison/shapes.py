@@ -63,6 +63,7 @@ class Catalog:
     """What one server serves."""
 
     def __init__(self, client: Client) -> None:
+        self.gates = client.gates
         self._client = client
         self._definitions: dict[str, dict[str, Obj]] = {}
         self.resources: Resources = {}

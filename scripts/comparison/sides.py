@@ -6,6 +6,7 @@ import argparse
 import contextlib
 import http.client
 import os
+import re
 import shutil
 import signal
 import socket
@@ -13,18 +14,20 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
 from kcore.env import Env
+from kcore.features.gates import DEFAULT, Gates, gates_of
+from kcore.tasks import BadSetting
 from kctl.local.credentials import Leaf, kubeconfig
 from kctl.local.pki import Authority
 from scripts.comparison.client import Client, Request
 
 ROOT = Path(__file__).resolve().parents[2]
-INSTALL = 'micromamba create -p DIR -c conda-forge kubernetes-server=1.33.4 etcd'
+INSTALL = 'micromamba create -p DIR -c conda-forge kubernetes-server=1.34.3 etcd'
 SERVICE_CIDR = '127.96.0.0/16'
 ISSUER = 'https://kubernetes.default.svc.cluster.local'
 START_S = 120.0
@@ -44,6 +47,8 @@ class Side:
         """The side's certificate authority. Its files are `ca.crt` and `ca.key` in `folder`."""
         self.token_key = self.authority.signing_key('sa')
         self.kubeconfig = self.folder / 'kubeconfig'
+        self.gates = DEFAULT
+        """The release and the gates that the side serves."""
         self._stack = stack
         self._programs = programs
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -75,7 +80,7 @@ class Side:
 
     def client(self) -> Client:
         """A new connection, which is closed when the comparison ends."""
-        return self._stack.enter_context(contextlib.closing(Client(self.kubeconfig)))
+        return self._stack.enter_context(contextlib.closing(Client(self.kubeconfig, self.gates)))
 
     def serving(self) -> tuple[int, Path, Path]:
         """A port, a certificate and a key for the API server. The kubeconfig is written for them."""
@@ -102,6 +107,23 @@ def free_port() -> int:
         return int(listener.getsockname()[1])
 
 
+def _release_of(side: Side, *, running: bool) -> str:
+    """The release of the real server, such as `1.34`."""
+    if running:
+        about = side.client().send(Request('GET', '/version')).body
+        text = f'v1.{about.get("emulationMinor") or about["minor"]}'
+    else:
+        command = [side.program('kube-apiserver'), '--version']
+        text = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+    if found := re.search(r'v(1\.\d+)', text):
+        return found[1]
+    raise SetupError(f'kube-apiserver names no release: {text!r}')
+
+
+def _gate_flags(gates: Gates) -> list[str]:
+    return ['--feature-gates', ','.join(gates.settings)] if gates.settings else []
+
+
 def _start_real(side: Side) -> None:
     port, certificate, key = side.serving()
     server, clients, peers = side.program('kube-apiserver'), *(f'http://127.0.0.1:{free_port()}' for _ in range(2))
@@ -120,6 +142,7 @@ def _start_real(side: Side) -> None:
         '--service-account-key-file', verifying, '--service-account-signing-key-file', side.token_key,
         '--service-account-issuer', ISSUER, '--service-cluster-ip-range', SERVICE_CIDR,
         '--authorization-mode', 'Node,RBAC', '--enable-admission-plugins', 'NodeRestriction', '--allow-privileged',
+        '--emulated-version', side.gates.release, *_gate_flags(side.gates),
     )  # fmt: skip
 
 
@@ -130,6 +153,7 @@ def _start_ours(side: Side, service_cidr: str) -> None:
         '--tls-cert', certificate, '--tls-key', key, '--client-ca', side.authority.file,
         '--service-account-signing-key-file', side.token_key, '--service-account-issuer', ISSUER,
         '--service-cidr', service_cidr, '--history-retention-s', '0',
+        '--kubernetes-version', side.gates.release, *_gate_flags(side.gates),
     )  # fmt: skip
 
 
@@ -144,14 +168,22 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         '--real', type=Path, metavar='KUBECONFIG', help='use this throwaway cluster instead of starting one'
     )
+    parser.add_argument('--emulate', default='', metavar='1.NN', help='let kube-apiserver emulate an earlier release')
+    parser.add_argument('--feature-gates', default='', metavar='A=true,…', help='gates for both API servers')
 
 
 @contextlib.contextmanager
 def both(
-    programs: Path | None = None, existing: Path | None = None, *, calibrate: bool = False
+    programs: Path | None = None,
+    existing: Path | None = None,
+    *,
+    calibrate: bool = False,
+    release: str = '',
+    gates: Sequence[str] = (),
 ) -> Iterator[tuple[Side, Side]]:
     """The real side and ours, ready and without controllers. `existing` is the kubeconfig of a running real one.
 
+    Ours serves the real one's release, which is its own or the `release` that it emulates. `gates` are set on both.
     To `calibrate` the comparison, a second real server takes the place of ours.
     """
     with contextlib.ExitStack() as stack:
@@ -160,7 +192,11 @@ def both(
         real, ours = Side('real', folder, stack, programs), Side('ours', folder, stack, programs)
         if existing:
             real.kubeconfig = existing
-        else:
+        try:
+            real.gates = ours.gates = gates_of(release or _release_of(real, running=bool(existing)), gates)
+        except BadSetting as error:
+            raise SetupError(str(error)) from error
+        if not existing:
             _start_real(real)
         if calibrate:
             _start_real(ours)

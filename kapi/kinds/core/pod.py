@@ -186,7 +186,10 @@ STRATEGY = PodStrategy()
 def pod_resize(new: Obj, old: Obj, gates: Gates) -> list[Invalid]:
     """Validate a write through `pods/resize`."""
     strategy = STRATEGY.under(gates)
-    return [*strategy.new_errors(new, old, strategy.check), *strategy.errors(new, old, check_resize)]
+    refusals = strategy.errors(new, old, check_resize)
+    if refusals and refusals[0].field == '[]':  # the pod cannot be resized at all
+        return refusals
+    return [*strategy.new_errors(new, old, strategy.check), *refusals]
 
 
 def pod_ephemeral(new: Obj, old: Obj, gates: Gates) -> list[Invalid]:
