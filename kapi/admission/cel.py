@@ -10,7 +10,9 @@ from kapi.admission.celauthz import Decisions
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library.times import Duration, Timestamp
+from kcore.cel.releases import of_release
 from kcore.cel.values import EvalError, Maybe, type_name
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
 MESSAGE_CHARS_MAX = 5 * 1024
@@ -38,12 +40,13 @@ class Scope:
         except (EvalError, OverBudget) as e:
             raise CelError(f"expression '{text}' resulted in error: {e}") from None
 
-    def warnings(self) -> list[str]:
-        """Warnings about the calls so far on which Kubernetes 1.33 would fail.
+    def warnings(self, gates: Gates) -> list[str]:
+        """Warnings about the calls so far on which this release of Kubernetes would fail.
 
         The checker cannot see these calls where their arguments are `dyn`.
         """
-        return [f'Kubernetes 1.33 fails on this use of {name}()' for name in sorted(self._budget.extras)]
+        lacking = sorted(name for library, name in self._budget.extras if library not in of_release(gates))
+        return [f'Kubernetes {gates.release} fails on this use of {name}()' for name in lacking]
 
     def truth(self, text: str) -> bool:
         found = self.value(text)

@@ -13,8 +13,9 @@ from kapi.registry.kind import Kind
 from kcore.cel.compiler import check
 from kcore.cel.lexer import CompileError
 from kcore.cel.names import unescape
-from kcore.cel.releases import STORED, UNRELEASED
+from kcore.cel.releases import of_release
 from kcore.cel.types import DYN, STRING, Type, list_of, map_of
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.schema import Node
@@ -46,10 +47,13 @@ def _type_of(node: Node | None, name: str) -> Type:
 
 
 class TypeChecking:
-    def __init__(self, find: Callable[[str, str, str], Kind | None], node: Callable[[Resource], Node]) -> None:
+    def __init__(
+        self, find: Callable[[str, str, str], Kind | None], node: Callable[[Resource], Node], gates: Gates = DEFAULT
+    ) -> None:
         """`find` gives the kind of a group, version and plural."""
         self._find = find
         self._node = node
+        self._libraries = of_release(gates)
 
     def status(self, policy: Obj) -> Obj:
         """The policy's `status.typeChecking`; `{}` if there are no warnings."""
@@ -85,15 +89,15 @@ class TypeChecking:
             group, _, version = str(kind.get('apiVersion')).rpartition('/')
             names['params'] = _type_of(self._node(Resource(group, version, '', str(kind.get('kind')))), 'paramsType')
         for variable in spec.get('variables') or ():
-            found = _checked(variable.get('expression') or '', names)
+            found = _checked(variable.get('expression') or '', names, self._libraries)
             variables[variable.get('name') or ''] = DYN if isinstance(found, str) else found
-        found = _checked(text, names)
+        found = _checked(text, names, self._libraries)
         return f'{resource.api_version}, Kind={resource.kind}: {found}\n' if isinstance(found, str) else ''
 
 
-def _checked(text: str, names: Mapping[str, Type]) -> Type | str:
+def _checked(text: str, names: Mapping[str, Type], libraries: frozenset[str]) -> Type | str:
     """The type of an expression, or the text of its compile errors."""
     try:
-        return check(text, names, STORED - UNRELEASED).type
+        return check(text, names, libraries).type
     except CompileError as e:
         return str(e)

@@ -2,7 +2,7 @@
 
 The figures decide which definitions exist, so they follow upstream's to the unit, quirks included: an element of a
 computed list has the size of `self`, and the content of an optional has no limit.
-Source: cel-go checker/cost.go, apiserver pkg/cel/library/cost.go.
+Source: cel-go checker/cost.go, ext/lists.go, apiserver pkg/cel/library/cost.go.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from kapi.cel.decls import STRING, Decl
 from kcore.cel.checker import Typed
 from kcore.cel.library import Overload
 from kcore.cel.macros import RESULT
+from kcore.cel.parser import Expr
 from kcore.cel.types import OPTIONAL, Type
 
 ENDLESS = 2**64 - 1
@@ -36,7 +37,7 @@ _COMPARED_AT = {
     'kubernetes.NamedFormat': 7,
 }
 _PARSERS = frozenset({'ip', 'isIP', 'cidr', 'isCIDR', 'quantity', 'isQuantity', 'semver', 'isSemver'})
-_LIST_SCANS = frozenset({'isSorted', 'sum', 'max', 'min', 'indexOf', 'lastIndexOf'})
+_LIST_SCANS = frozenset({'isSorted', 'sum', 'max', 'min', 'indexOf', 'lastIndexOf', 'includes'})
 _TEXT_SCANS = frozenset({'lowerAscii', 'upperAscii', 'substring', 'trim', 'url'})
 _SETS = {'sets.contains': 1, 'sets.intersects': 1, 'sets.equivalent': 2}
 _FORMAT_PATTERN = 128
@@ -178,6 +179,8 @@ class _Estimate:
         names = {RESULT: start, **dict(zip(node.e.bound, variables, strict=False))}
         condition, step, result = self._within(names, node.parts[2:])
         cost = _total((over, start, result), _times(over.size.max, _total((condition, step))))
+        if node.e.word == 'sortBy':  # it binds its list to a name, and reads that twice
+            return _Value(_add(cost, _BASE['list'] + 2, _new_list('sort', node.overloads, over.size, ())[0]), node.type)
         if start.type.name in _BASE:
             return _Value(cost, node.type, over.size, elements=step.elements)
         return _Value(cost, node.type, ONE)
@@ -194,6 +197,9 @@ class _Estimate:
                 return _Value(_total(given, 1), t, given[0].size, elements=given[0].elements)
             case '_[_]' if any(o.parameters and o.parameters[0].name != OPTIONAL for o in node.overloads):
                 return _Value(_total(given, 1), t, given[0].elements, self._step(given[0], lambda decl: decl.items))
+        if node.overloads and node.overloads[0].library == 'list extensions':
+            cost, size = _new_list(name, node.overloads, given[0].size, node.e.parts[node.e.kind == 'method' :])
+            return _Value(_total(given, cost), t, size)
         limit = node.e.parts[2].value if name == 'split' and len(given) == 3 else None
         found = [_overload(name, overload, given) for overload in node.overloads]
         sizes = [size for _, size in found if size is not None] if limit is None else [Size(0, limit % 2**64)]
@@ -236,7 +242,7 @@ def _overload(name: str, overload: Overload, given: Sequence[_Value]) -> tuple[i
     if name in _SETS:
         return _add(_share(_times(first.size.max, last.size.max), _SETS[name]), 1), None
     if name in _LIST_SCANS:
-        return _list_scan(first), None
+        return _list_scan(name, first), None
     return _of_text(name, first, given[1:], method=overload.method) if kind == 'string' else (1, None)
 
 
@@ -266,9 +272,28 @@ def _of_text(name: str, text: _Value, given: Sequence[_Value], *, method: bool) 
     return 1, None
 
 
-def _list_scan(target: _Value) -> int:
+def _new_list(name: str, overloads: Sequence[Overload], size: Size, arguments: Sequence[Expr]) -> tuple[int, Size]:
+    """The cost and the result's size of a list extension. Upstream takes the number of comparisons for that size."""
+
+    def literal(at: int, otherwise: int) -> int:
+        return max(arguments[at].value, 0) if arguments[at].kind == 'literal' else otherwise
+
+    factor = 1.0
+    match name:
+        case 'lists.range' | 'slice':
+            count = literal(0, ENDLESS) if name == 'lists.range' else (literal(1, size.max) - literal(0, 0)) % 2**64
+            size = Size(count, count)
+        case 'flatten' if arguments:
+            factor = literal(0, ENDLESS)
+        case 'distinct' | 'sort':
+            of_texts = any(o.parameters and o.parameters[-1].of[0].name in _TEXTS for o in overloads)
+            size, factor = size.times(size), 2 + _TRAVERSE * of_texts
+    return _add(_share(size.max, factor), 1, _BASE['list']), size
+
+
+def _list_scan(name: str, target: _Value) -> int:
     if not target.type.of:
-        return target.scan()
+        return target.scan(1 if name == 'includes' else _TRAVERSE)
     each = _share(_element_size(target).max, _TRAVERSE) if target.type.of[0].name in _TEXTS else 0
     return _times(target.size.max, _add(each, 1))
 

@@ -15,6 +15,7 @@ REQUEST_BYTES = 3 * 1024 * 1024
 _DATE_BYTES, _MOMENT_BYTES, _SPAN_BYTES = 12, 32, 32
 """The longest JSON of a date, a timestamp and a duration, including the quotes."""
 _BYTES_PER_CHAR = 4
+_NAME_CHARS = {'name': 253, 'generateName': 252}
 _LEAST = {'boolean': 4, 'integer': 1, 'number': 1, 'string': 2, 'date': 12, 'date-time': 21, 'duration': 3}
 _KINDS = {'boolean': 'bool', 'integer': 'int', 'number': 'double'}
 
@@ -34,11 +35,13 @@ class Decl:
     made: dict[str, Decl | None] = field(default_factory=dict, compare=False)
     keys: Decl | None = None
     """The type of a map's keys, if their length has a limit."""
+    short_names: bool = False
+    """Whether the names of the objects below have a limit."""
 
     def child(self, name: str) -> Decl | None:
         """The declaration of a field. It is built on demand, because a rule on a large schema reads few fields."""
         if name not in self.made and self.properties and name in self.properties:
-            self.made[name] = decl_of(self.properties[name])
+            self.made[name] = decl_of(self.properties[name], short_names=self.short_names)
         return self.made.get(name)
 
     def field(self, identifier: str) -> Decl | None:
@@ -54,36 +57,36 @@ class Decl:
 STRING = Decl('string')
 
 
-def decl_of(props: Props, *, root: bool = False) -> Decl | None:
+def decl_of(props: Props, *, root: bool = False, short_names: bool = False) -> Decl | None:
     """The declaration of a schema; None without a type, which hides it from expressions.
 
-    `root` means a whole object, which has metadata.
+    `root` means a whole object, which has metadata. With `short_names`, the length of its name is limited.
     """
     if props.get(INT_OR_STRING):
         return Decl('dyn', REQUEST_BYTES - 2, 1)
     kind = props.get('type')
     match kind:
         case 'array':
-            return _list(props)
+            return _list(props, short_names)
         case 'object' if isinstance(props.get('additionalProperties'), dict):
-            return _map(props)
+            return _map(props, short_names)
         case 'object':
-            return _object(props, root=root or bool(props.get(EMBEDDED)))
+            return _object(props, root=root or bool(props.get(EMBEDDED)), short_names=short_names)
         case 'string':
             return _string(props)
     return Decl(_KINDS[kind], least=_LEAST[kind]) if kind in _KINDS else None
 
 
-def _list(props: Props) -> Decl | None:
-    items = decl_of(props.get('items') or {})
+def _list(props: Props, short_names: bool) -> Decl | None:
+    items = decl_of(props.get('items') or {}, short_names=short_names)
     if items is None:
         return None
     most = props.get('maxItems')
     return Decl('list', (REQUEST_BYTES - 2) // (items.least + 1) if most is None else max(most, 0), items=items)
 
 
-def _map(props: Props) -> Decl | None:
-    values = decl_of(props['additionalProperties'])
+def _map(props: Props, short_names: bool) -> Decl | None:
+    values = decl_of(props['additionalProperties'], short_names=short_names)
     if values is None:
         return None
     most = props.get('maxProperties')
@@ -91,16 +94,21 @@ def _map(props: Props) -> Decl | None:
     return Decl('map', (REQUEST_BYTES - 2) // (values.least + 6) if most is None else max(most, 0), items=values)
 
 
-def _object(props: Props, *, root: bool) -> Decl:
+def _object(props: Props, *, root: bool, short_names: bool) -> Decl:
     named: dict[str, Props] = dict(props.get('properties') or {})
     if root and not _names_itself(named):
         text: Props = {'type': 'string'}
         named |= {'apiVersion': text, 'kind': text}
-        named['metadata'] = {'type': 'object', 'properties': {'name': text, 'generateName': text}}
+        own = named.get('metadata', {}).get('properties') or {}
+        names = {
+            key: text | {'maxLength': min(own.get(key, {}).get('maxLength', most), most)} if short_names else text
+            for key, most in _NAME_CHARS.items()
+        }
+        named['metadata'] = {'type': 'object', 'properties': names}
     needed = [n for n in props.get('required') or () if n in named and named[n].get('default') is None]
-    made = {name: decl_of(named[name]) for name in set(needed)}
+    made = {name: decl_of(named[name], short_names=short_names) for name in set(needed)}
     least = 2 + sum(len(name) + decl.least + 4 for name in needed if (decl := made[name]) is not None)
-    return Decl('object', least=least, properties=named, made=made)
+    return Decl('object', least=least, properties=named, made=made, short_names=short_names)
 
 
 def _names_itself(named: Mapping[str, Props]) -> bool:

@@ -53,14 +53,14 @@ def check_schema(
     props: Props, at: str, *, has_status: bool = False, stored: Container[str] = (), gates: Gates = DEFAULT
 ) -> list[Invalid]:
     """All errors of one version's schema. `stored` are the expressions that the definition had before an update."""
-    walk = _Walk()
+    walk = _Walk(gates)
     walk.visit(props, at, ROOT, _Context(), None, depth=0)
     errors = [*check_root(props, at, has_status=has_status), *walk.keywords]
     if walk.unsupported:
         return errors or [invalid(at, '', "OpenAPIV3Schema 'schema' is not supported")]
     if walk.structure:
         return sorted(walk.structure, key=lambda e: (e.field, e.message)) + errors
-    rules = Compilation(stored)
+    rules = Compilation(stored, gates)
     compiled = [error for place in walk.ruled for error in rules.check(place)]
     if defaults := [error for place in walk.defaults for error in _default(*place, rules, gates)]:
         return defaults + errors
@@ -68,7 +68,9 @@ def check_schema(
 
 
 class _Walk:
-    def __init__(self) -> None:
+    def __init__(self, gates: Gates) -> None:
+        self._gates = gates
+        self._short_names = gates.is_open('the cost of CEL rules assumes names of 253 characters')
         self.structure: list[Invalid] = []
         self.keywords: list[Invalid] = []
         self.unsupported = False
@@ -84,7 +86,7 @@ class _Walk:
             return
         clean = len(self.keywords)
         if RULES_WORD in props and not context.in_alternative:
-            decl = decl or decl_of(props, root=level == ROOT)
+            decl = decl or decl_of(props, root=level == ROOT, short_names=self._short_names)
         resource = level == ROOT or EMBEDDED in props
         for key, below in (props.get('properties') or {}).items():
             if depth == SCHEMA_DEPTH_MAX or not _PLAIN_LEAF.issuperset(below) or below.get('type') not in _PLAIN_TYPES:
@@ -111,7 +113,7 @@ class _Walk:
             self.visit(part, where, FIELD, replace(context, in_alternative=True), None, depth=depth)
 
     def _own(self, props: Props, at: str, level: str, context: _Context) -> None:
-        self.keywords += check_keywords(props, at)
+        self.keywords += check_keywords(props, at, self._gates)
         if context.in_metadata and EMBEDDED in props:
             self.keywords.append(forbidden(f'{at}.{EMBEDDED}', 'must not be used inside of resource meta'))
         if 'default' in props and context.no_defaults:
@@ -155,20 +157,20 @@ def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates
     value, meta = props['default'], definitions(gates).object_meta
     if not in_metadata and any(unknown(meta, props, value, '')):
         yield invalid(at, value, 'must not have unknown fields')
-    if found := list(check_embedded(meta, props, value, MISSING, at)) or Judge(at).errors(props, value):
+    if found := list(check_embedded(gates, props, value, MISSING, at)) or Judge(at, gates).errors(props, value):
         yield from found
     elif failure := rules.failures.get(at.removesuffix('.default')):
         yield invalid(at, props.get('type', ''), f'rule compile error: {failure}')
     elif not rules.failures:
-        yield from _default_rules(props, value, at)
+        yield from _default_rules(props, value, at, gates)
 
 
-def _default_rules(props: Props, value: Any, at: str) -> list[Invalid]:
+def _default_rules(props: Props, value: Any, at: str, gates: Gates) -> list[Invalid]:
     """The CEL rules that a default value breaks. It must pass both on a create and on an update that keeps it."""
     try:
         tree = compile_tree(props)
     except RuleError:  # of a rule that was not compiled because of another error, which is reported
         return []
-    return (
-        [] if tree is None else Evaluation().run(tree, value, value, at) or Evaluation().run(tree, value, MISSING, at)
-    )
+    if tree is None:
+        return []
+    return Evaluation(gates).run(tree, value, value, at) or Evaluation(gates).run(tree, value, MISSING, at)

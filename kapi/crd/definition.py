@@ -49,27 +49,28 @@ def build(crd: Obj, converter: Converter, gates: Gates = DEFAULT) -> tuple[Versi
     for version in spec['versions']:
         schema = schemas[f'{group}/{version["name"]}']
         view = VersionView(f'{group}/{version["name"]}', f'{group}/{storage}', schemas, converter)
-        kind = _kind(crd, version, schema, view)
+        kind = _kind(crd, version, schema, view, gates)
         found.append(Version(kind, schema, bool(version.get('served')), bool(version.get('storage'))))
     return tuple(found)
 
 
-def _kind(crd: Obj, version: Obj, schema: Structural, view: VersionView) -> Kind:
+def _kind(crd: Obj, version: Obj, schema: Structural, view: VersionView, gates: Gates) -> Kind:
     spec = crd['spec']
     names = spec['names']
     subresources = _subresources(version.get('subresources') or {})
-    strategy = CustomStrategy(schema, compile_tree(schema.props), version.get('subresources') or {})
     resource = Resource(
         spec['group'], version['name'], names['plural'], names['kind'], namespaced=spec['scope'] == 'Namespaced'
     )
-    verbs = TERMINATING_VERBS if condition_is(crd, 'Terminating') else STANDARD_VERBS
+    terminating = resource if condition_is(crd, 'Terminating') else None
+    rules = compile_tree(schema.props)
+    strategy = CustomStrategy(schema, rules, version.get('subresources') or {}, gates, terminating=terminating)
     return Kind(
         resource,
         strategy,
         singular=names.get('singular') or names['kind'].lower(),
         short=tuple(names.get('shortNames') or ()),
         categories=tuple(names.get('categories') or ()),
-        verbs=verbs,
+        verbs=TERMINATING_VERBS if terminating else STANDARD_VERBS,
         subresources=subresources,
         columns=columns_of(version.get('additionalPrinterColumns')),
         selectable={p: p for f in version.get('selectableFields') or () if (p := f['jsonPath'].lstrip('.'))},

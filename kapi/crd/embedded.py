@@ -13,26 +13,27 @@ from kapi.crd.values import MISSING, places
 from kapi.registry.broken import complaints, invalid, required
 from kapi.registry.metadata import validate_embedded
 from kapi.registry.strategy import Invalid
-from kapi.schemas.schema import Schema
+from kapi.schemas.builtin import definitions
 from kapi.schemas.structural import EMBEDDED, TYPE_META, Props
+from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
 
-def check_embedded(meta: Schema, props: Props, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
+def check_embedded(gates: Gates, props: Props, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
     """The errors of embedded resources.
 
     Those that the stored object has too are tolerated, because earlier releases did not check for them.
     """
-    found = list(_errors(meta, props, new, at))
-    stored = set(_errors(meta, props, old, at)) if found and old is not MISSING else ()
+    found = list(_errors(gates, props, new, at))
+    stored = set(_errors(gates, props, old, at)) if found and old is not MISSING else ()
     return (error for error in found if error not in stored)
 
 
-def _errors(meta: Schema, props: Props, obj: Any, at: str) -> Iterator[Invalid]:
+def _errors(gates: Gates, props: Props, obj: Any, at: str) -> Iterator[Invalid]:
     for below, value, where in places(props, obj, at):
         if where and below.get(EMBEDDED) and isinstance(value, dict):
-            yield from (replace(error, field=f'{where}.{error.field}') for error in _resource(meta, value))
+            yield from (replace(error, field=f'{where}.{error.field}') for error in _resource(gates, value))
 
 
 def kind_complaints(kind: str) -> names.Complaints:
@@ -40,11 +41,11 @@ def kind_complaints(kind: str) -> names.Complaints:
     return (f'may have mixed case, but should otherwise match: {",".join(found)}',) if found else ()
 
 
-def _resource(meta: Schema, obj: Obj) -> Iterator[Invalid]:
+def _resource(gates: Gates, obj: Obj) -> Iterator[Invalid]:
     for key in TYPE_META[:2]:
         text = obj.get(key)
         if key not in obj:
-            yield required(key, 'must not be empty')
+            yield required(key, '' if gates.is_open('errors are shorter') else 'must not be empty')
         elif not isinstance(text, str):
             yield invalid(key, text, 'must be a string')
         elif not text:
@@ -54,7 +55,7 @@ def _resource(meta: Schema, obj: Obj) -> Iterator[Invalid]:
         elif text.count('/') > 1:
             yield invalid(key, text, f'unexpected GroupVersion string: {text}')
     if obj.get('metadata') is not None:
-        if why := meta.inspect(obj['metadata']).type_error:
+        if why := definitions(gates).object_meta.inspect(obj['metadata']).type_error:
             yield invalid('metadata', obj['metadata'], why)
         else:
             yield from validate_embedded(obj['metadata'])

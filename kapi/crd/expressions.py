@@ -19,8 +19,9 @@ from kapi.schemas.structural import Props, children
 from kcore.cel.compiler import check, instantiation_error
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
-from kcore.cel.releases import NEW, STORED
+from kcore.cel.releases import STORED, for_new_expressions
 from kcore.cel.types import BOOL, DYN, STRING, Type, optional_of
+from kcore.features.gates import Gates
 
 EXPRESSION_CHARS_MAX = 10_000
 EXPRESSION_MAX = 10_000_000
@@ -51,17 +52,21 @@ def expressions_of(props: Props) -> Iterator[str]:
         yield from expressions_of(below)
 
 
-def check_rule_fields(props: Props, at: str) -> Iterator[Invalid]:
+def check_rule_fields(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
     """The errors in the rules' fields that can be found without compiling."""
+
+    def wrong(key: str, why: str) -> Invalid:
+        return invalid(f'{where}.{key}', raw[key], why if gates.is_open('errors are shorter') else f'{key} {why}')
+
     for i, raw in enumerate(props.get(RULES_WORD) or ()):
         where = f'{at}.{RULES_WORD}[{i}]'
         rule, message, path = (raw.get(key) or '' for key in ('rule', 'message', 'fieldPath'))
         if not rule.strip():
             yield required(f'{where}.rule', 'rule is not specified')
         elif message.isspace():
-            yield invalid(f'{where}.message', message, 'message must be non-empty if specified')
+            yield wrong('message', 'must be non-empty if specified')
         elif _has_breaks(message.strip()):
-            yield invalid(f'{where}.message', message, 'message must not contain line breaks')
+            yield wrong('message', 'must not contain line breaks')
         elif _has_breaks(rule.strip()) and not message:
             yield required(f'{where}.message', 'message must be specified if rule contains line breaks')
         if raw.get('messageExpression', '').isspace():
@@ -69,13 +74,13 @@ def check_rule_fields(props: Props, at: str) -> Iterator[Invalid]:
         if 'reason' in raw and raw['reason'] not in _REASONS:
             yield not_supported(f'{where}.reason', raw['reason'], _REASONS)
         if path.isspace():
-            yield invalid(f'{where}.fieldPath', path, 'fieldPath must be non-empty if specified')
+            yield wrong('fieldPath', 'must be non-empty if specified')
         if _has_breaks(path):
-            yield invalid(f'{where}.fieldPath', path, 'fieldPath must not contain line breaks')
+            yield wrong('fieldPath', 'must not contain line breaks')
         try:
             follow(path, props)
         except BadPath:
-            yield invalid(f'{where}.fieldPath', path, 'fieldPath must be a valid path')
+            yield wrong('fieldPath', 'must be a valid path')
 
 
 def _has_breaks(text: str) -> bool:
@@ -85,8 +90,9 @@ def _has_breaks(text: str) -> bool:
 class Compilation:
     """Compiles the rules of one version. `stored` are the expressions that the definition had before an update."""
 
-    def __init__(self, stored: Container[str]) -> None:
+    def __init__(self, stored: Container[str], gates: Gates) -> None:
         self._stored = stored
+        self._new = for_new_expressions(gates)
         self._costs: list[tuple[int, str]] = []
         self.failures: dict[str, str] = {}
         """Why a rule does not compile, by the place that has it."""
@@ -130,7 +136,7 @@ class Compilation:
         try:
             if len(source) > EXPRESSION_CHARS_MAX:
                 raise CompileError(f'the expression is longer than {EXPRESSION_CHARS_MAX} characters')
-            tree = check(source, names, STORED if source in self._stored else NEW)
+            tree = check(source, names, STORED if source in self._stored else self._new)
         except CompileError as e:
             raise CompileError(f'{prefix}compilation failed: {e}') from None
         if tree.type != wanted and not (tree.type == DYN and source in self._stored):

@@ -13,6 +13,7 @@ from kapi.crd.structure import must_have_type
 from kapi.registry.broken import forbidden, invalid, not_supported, required
 from kapi.registry.strategy import Invalid
 from kapi.schemas.structural import LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, Props
+from kcore.features.gates import Gates
 
 TYPES = ('array', 'boolean', 'integer', 'number', 'object', 'string')
 UNSUPPORTED = ('$ref', 'id', 'definitions', 'dependencies', 'patternProperties', 'additionalItems')
@@ -37,7 +38,7 @@ def check_root(props: Props, at: str, *, has_status: bool) -> Iterator[Invalid]:
         yield forbidden(f'{at}.nullable', 'nullable cannot be true at the root')
 
 
-def check_keywords(props: Props, at: str) -> Iterator[Invalid]:
+def check_keywords(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
     kind = props.get('type')
     if kind and kind not in TYPES:
         yield not_supported(f'{at}.type', kind, TYPES)
@@ -61,7 +62,7 @@ def check_keywords(props: Props, at: str) -> Iterator[Invalid]:
             yield not_supported(f'{at}.{MAP_TYPE}', props[MAP_TYPE], ('atomic', 'granular'))
     if LIST_TYPE in props or LIST_KEYS in props:
         yield from _list(props, at)
-    yield from check_rule_fields(props, at)
+    yield from check_rule_fields(props, at, gates)
 
 
 def _list(props: Props, at: str) -> Iterator[Invalid]:

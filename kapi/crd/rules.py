@@ -15,12 +15,14 @@ import orjson
 from kapi.cel.schemas import to_cel
 from kapi.crd.paths import BadPath, follow
 from kapi.crd.values import MISSING, NO_FIELD, paired, step, unchanged
+from kapi.registry.broken import shown
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import Props
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
 from kcore.cel.values import NONE, EvalError, Maybe, NoOverload
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.equality import equal
 
 RULES_WORD = 'x-kubernetes-validations'
@@ -121,7 +123,8 @@ class Evaluation:
     sound:  the old object is known to keep all rules.
     """
 
-    def __init__(self, *, ratchet: bool = False, sound: bool = False) -> None:
+    def __init__(self, gates: Gates = DEFAULT, *, ratchet: bool = False, sound: bool = False) -> None:
+        self._gates = gates
         self._ratchet, self._sound = ratchet, sound
         self._budget = Budget()
         self._stopped = False
@@ -151,7 +154,7 @@ class Evaluation:
             for rule in rules:
                 if not self._stopped and (before.present or not rule.transition):
                     names = {'self': given, 'oldSelf': before if rule.optional_old else before.value}
-                    self._one(rule, names, at, node.props.get('type') or '', same)
+                    self._one(rule, names, at, node.props.get('type') or '', new, same=same)
         if isinstance(new, dict):
             for key, item in new.items():
                 if (below := node.fields.get(key) or node.values) is not None:
@@ -161,24 +164,32 @@ class Evaluation:
             for i, (item, previous) in enumerate(paired(node.props, new, old)):
                 self._visit(node.items, item, previous, f'{at}[{i}]', same)
 
-    def _one(self, rule: Rule, names: dict[str, Any], at: str, kind: str, same: Callable[[], bool]) -> None:
-        shown = rule.message or rule.source
+    def _one(
+        self, rule: Rule, names: dict[str, Any], at: str, kind: str, value: Any, *, same: Callable[[], bool]
+    ) -> None:
+        named = rule.message or rule.source
         try:
             if self._budget.evaluate(rule.source, names) is not True:
                 where = '.'.join(filter(None, (at, rule.field_path))) or NO_FIELD
                 found = self.spared if not rule.mentions_old and same() else self._broken
-                found.append(_refusal(rule, where, kind, self._message(rule, names)))
+                found.append(_refusal(rule, where, self._subject(kind, value), self._message(rule, names)))
             return
         except OverBudget as e:
             self._stopped = True
-            why = f"'{e}': no further validation rules will be run due to call cost exceeds limit for rule: {shown}"
+            why = f"'{e}': no further validation rules will be run due to call cost exceeds limit for rule: {named}"
             why = str(e) if self._budget.left < 0 else why
         except NoOverload as e:
             why = f"'{e}': call arguments did not match a supported operator, function or macro signature"
-            why += f' for rule: {shown}'
+            why += f' for rule: {named}'
         except (EvalError, CompileError) as e:
-            why = f'{e} evaluating rule: {shown}'
+            why = f'{e} evaluating rule: {named}'
         self._broken.append(Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}'))
+
+    def _subject(self, kind: str, value: Any) -> str:
+        """What an error says of the value that broke a rule, with its colon."""
+        if not self._gates.is_open('errors of CEL rules show the value'):
+            return f': "{kind}"'
+        return '' if kind in {'array', 'object'} else f': {shown(value)}'
 
     def _message(self, rule: Rule, names: dict[str, Any]) -> str:
         """The message of a failed rule.
@@ -193,7 +204,7 @@ class Evaluation:
         return text if 0 < len(text) <= MESSAGE_CHARS_MAX and '\n' not in text else rule.text
 
 
-def _refusal(rule: Rule, where: str, kind: str, text: str) -> Invalid:
+def _refusal(rule: Rule, where: str, subject: str, text: str) -> Invalid:
     cause: Cause
     match rule.reason:
         case 'FieldValueForbidden':
@@ -201,7 +212,7 @@ def _refusal(rule: Rule, where: str, kind: str, text: str) -> Invalid:
         case 'FieldValueRequired':
             cause, message = 'FieldValueRequired', f'Required value: {text}'
         case 'FieldValueDuplicate':
-            cause, message = 'FieldValueDuplicate', f'Duplicate value: "{kind}"'
+            cause, message = 'FieldValueDuplicate', f'Duplicate value{subject}'
         case _:
-            cause, message = 'FieldValueInvalid', f'Invalid value: "{kind}": {text}'
+            cause, message = 'FieldValueInvalid', f'Invalid value{subject}: {text}'
     return Invalid(where, message, cause)

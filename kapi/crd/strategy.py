@@ -13,14 +13,19 @@ import orjson
 from kapi.crd.embedded import check_embedded
 from kapi.crd.rules import Evaluation, RuleNode
 from kapi.crd.values import MISSING, NO_FIELD, Values
+from kapi.errors import Forbidden
 from kapi.registry.broken import complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
-from kapi.registry.strategy import Invalid, Strategy
+from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid, Strategy
 from kapi.schemas.structural import EMBEDDED, TYPE_META, Structural, mentions
+from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.equality import equal
+from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
+FORBIDDEN_CREATES = 'creates under a terminating CRD are forbidden'
+TERMINATING = 'create not allowed while custom resource definition is terminating'
 INT32_MAX = 2**31 - 1
 SOUND_KEPT = 4_096
 """How many objects of one kind are remembered as having passed all rules."""
@@ -41,9 +46,22 @@ class CustomStrategy(Strategy):
     unconditional_update = False
     status_keeps = ('*',)
 
-    def __init__(self, schema: Structural, rules: RuleNode | None, subresources: Mapping[str, Obj | None]) -> None:
+    def __init__(
+        self,
+        schema: Structural,
+        rules: RuleNode | None,
+        subresources: Mapping[str, Obj | None],
+        gates: Gates,
+        *,
+        terminating: Resource | None = None,
+    ) -> None:
+        """`terminating` is the resource, if its definition is being deleted."""
+        self.gates = gates
+        if gates.is_open('status writes own no metadata of custom resources'):
+            self.unowned = STATUS_OWNS_NO_METADATA
+        self._terminating = terminating
         self._schema = schema
-        self._values = Values(schema.props)
+        self._values = Values(schema.props, gates)
         self._rules = rules
         self._has_status = subresources.get('status') is not None
         self._scale = subresources.get('scale') or {}
@@ -61,6 +79,8 @@ class CustomStrategy(Strategy):
         """metadata.generation counts every change outside of metadata (and of status, when that is a subresource)."""
         meta = new['metadata']
         if old is None:
+            if self._terminating and self.gates.is_open(FORBIDDEN_CREATES):
+                raise Forbidden.on(self._terminating, meta.get('name', ''), TERMINATING)
             meta['generation'] = 1
             return
         ignored = (*TYPE_META, 'status') if self._has_status else TYPE_META
@@ -81,7 +101,7 @@ class CustomStrategy(Strategy):
         broken += self._values.validate(new, before)
         broken += self._scaled(new, 'specReplicasPath', 'statusReplicasPath', 'labelSelectorPath')
         if self._embeds:
-            broken += check_embedded(self._schema.meta, self._schema.props, new, before)
+            broken += check_embedded(self.gates, self._schema.props, new, before)
         return self._with_rules(broken, new, before)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
@@ -97,7 +117,7 @@ class CustomStrategy(Strategy):
         if not new['metadata'].get('name') or any(error.cause in _BLOCKING for error in broken):
             yield _NOT_CHECKED
             return
-        evaluation = Evaluation(ratchet=True, sound=old is not MISSING and _digest(old) in self._sound)
+        evaluation = Evaluation(self.gates, ratchet=True, sound=old is not MISSING and _digest(old) in self._sound)
         yield from (found := evaluation.run(self._rules, new, old))
         if not found and not evaluation.spared:
             if len(self._sound) >= SOUND_KEPT:
@@ -121,7 +141,7 @@ class CustomStrategy(Strategy):
 
     def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
         if self._rules is not None and old is not None and _digest(new) not in self._sound:
-            evaluation = Evaluation(ratchet=True)
+            evaluation = Evaluation(self.gates, ratchet=True)
             evaluation.run(self._rules, new, old)
             yield from (f'{error.field}: {error.message}' for error in evaluation.spared)
         known = (old or {'metadata': {}})['metadata'].get('finalizers') or ()

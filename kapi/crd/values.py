@@ -17,13 +17,14 @@ from typing import Any
 
 import orjson
 
+from kapi.crd.formats import number_format, number_range, text_check
 from kapi.registry.broken import duplicate, required, shown, too_long, too_many
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child, children
 from kcore.cel.library.conversions import text as go_text
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import patterns
 from kcore.meta.equality import equal
-from kcore.meta.formats import format_check
 
 MISSING: Any = object()
 """Marks that there is no old value, or that none can be matched with the new element."""
@@ -31,6 +32,7 @@ NO_FIELD = '<nil>'
 """The field of an error about the whole object."""
 _INT64, _EXACT_MAX = range(-(2**63), 2**63), 2**53 - 1
 _TYPE_NAMES = {type(None): 'null', bool: 'boolean', str: 'string', int: 'integer', float: 'number', list: 'array'}
+_BOUNDS = {'multipleOf': 'MultipleOf', 'minimum': 'Minimum boundary', 'maximum': 'Maximum boundary'}
 _KEPT_WORDS = (
     'required', 'minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'minLength', 'maxLength', 'minItems',
     'maxItems', 'minProperties', 'maxProperties',
@@ -40,8 +42,9 @@ _KEPT_WORDS = (
 class Values:
     """Validates values against one version's schema."""
 
-    def __init__(self, props: Props) -> None:
+    def __init__(self, props: Props, gates: Gates = DEFAULT) -> None:
         self.props = props
+        self._gates = gates
 
     @cached_property
     def _unique_lists(self) -> bool:
@@ -52,17 +55,17 @@ class Values:
         import jsonschema_rs  # noqa: PLC0415 — compiled on first use
 
         formats: dict[str, Callable[[str], bool]] = {}
-        return jsonschema_rs.Draft4Validator(json_schema(self.props, formats), formats=formats, validate_formats=True)
+        schema = json_schema(self.props, formats, self._gates)
+        return jsonschema_rs.Draft4Validator(schema, formats=formats, validate_formats=True)
 
     def validate(self, new: Any, old: Any = MISSING, *, only: str = '') -> list[Invalid]:
         """Every broken rule of `new`, or of its field `only`; `old` is the stored object on an update."""
         if self._validator.is_valid(new):
             return []
+        judge = Judge(only, self._gates)
         if not only:
-            return Judge().errors(self.props, new, old)
-        return (
-            Judge(only).errors(child(self.props, only) or {}, new[only], old.get(only, MISSING)) if only in new else []
-        )
+            return judge.errors(self.props, new, old)
+        return judge.errors(child(self.props, only) or {}, new[only], old.get(only, MISSING)) if only in new else []
 
     def repetitions(self, new: Any, old: Any = MISSING) -> list[Invalid]:
         """Errors for duplicates in a set or a keyed list. If the stored object has a duplicate, all are tolerated."""
@@ -74,11 +77,11 @@ def _has_unique_lists(props: Props) -> bool:
     return props.get(LIST_TYPE) in {'map', 'set'} or any(_has_unique_lists(c) for c in children(props))
 
 
-def json_schema(props: Props, formats: dict[str, Callable[[str], bool]]) -> dict[str, Any]:
+def json_schema(props: Props, formats: dict[str, Callable[[str], bool]], gates: Gates) -> dict[str, Any]:
     """A draft 4 schema that accepts nothing which `Judge` refuses. Patterns and formats become checks in `formats`."""
     built: dict[str, Any] = {word: props[word] for word in _KEPT_WORDS if word in props}
-    also: list[dict[str, Any]] = [json_schema(part, formats) for part in props.get('allOf') or ()]
-    checks = {f'format {props.get("format")}': format_check(props.get('format'))}
+    also: list[dict[str, Any]] = [json_schema(part, formats, gates) for part in props.get('allOf') or ()]
+    checks = {f'format {props.get("format")}': text_check(props, gates)}
     if pattern := props.get('pattern'):
         checks[f'pattern {pattern}'] = partial(_matches, pattern)
     formats |= {name: check for name, check in checks.items() if check}
@@ -87,21 +90,23 @@ def json_schema(props: Props, formats: dict[str, Callable[[str], bool]]) -> dict
         built['type'] = [*types, 'null'] if props.get('nullable') else types
     if 'integer' in types:
         also.append({'minimum': -_EXACT_MAX, 'maximum': _EXACT_MAX})
+    if limits := number_range(props, gates):
+        also.append({'not': {}} if any(_misfits(props, limits)) else {'minimum': limits[0], 'maximum': limits[1]})
     if props.get('enum'):
         built['enum'] = [value for value in props['enum'] if value is not None] or [{}]
     if _is_odd(props):
         also.append({'not': {}})
     if 'properties' in props:
-        built['properties'] = {k: json_schema(v, formats) for k, v in props['properties'].items()}
+        built['properties'] = {k: json_schema(v, formats, gates) for k, v in props['properties'].items()}
     for word in ('additionalProperties', 'items'):
         if isinstance(props.get(word), dict):
-            built[word] = json_schema(props[word], formats)
+            built[word] = json_schema(props[word], formats, gates)
     if props.get('anyOf'):
-        built['anyOf'] = [json_schema(part, formats) for part in props['anyOf']]
+        built['anyOf'] = [json_schema(part, formats, gates) for part in props['anyOf']]
     if props.get('oneOf'):
-        built['oneOf'] = [json_schema(part, formats) for part in props['oneOf']]
+        built['oneOf'] = [json_schema(part, formats, gates) for part in props['oneOf']]
     if 'not' in props:
-        built['not'] = json_schema(props['not'], formats)
+        built['not'] = json_schema(props['not'], formats, gates)
     return built | {'allOf': also} if also else built
 
 
@@ -115,6 +120,13 @@ def _is_odd(props: Props) -> bool:
         or any(limit % 1 for limit in limits)
         or any(_has_odd(part) for part in (*(props.get('oneOf') or ()), *negated))
     )
+
+
+def _misfits(props: Props, limits: tuple[float, float], value: float = 0) -> Iterator[str]:
+    """Which of a value and of the schema's own numbers its type cannot hold, by upstream's names for them."""
+    for name, number in (('Checked', value), *((name, props.get(word, 0)) for word, name in _BOUNDS.items())):
+        if not limits[0] <= number <= limits[1] or (props['type'] == 'integer' and number % 1):
+            yield name
 
 
 def _has_odd(props: Props) -> bool:
@@ -147,7 +159,8 @@ class Judge:
     `base` is the field at which the walk starts. Errors name it, but their texts leave it out.
     """
 
-    def __init__(self, base: str = '') -> None:
+    def __init__(self, base: str = '', gates: Gates = DEFAULT) -> None:
+        self._gates = gates
         self._base = base
         self._visits = 0
 
@@ -193,7 +206,7 @@ class Judge:
             given == 'number' and 'integer' in wanted and _is_whole(value)
         ):
             return
-        if value is not None and format_check(props.get('format')):
+        if value is not None and (text_check(props, self._gates) or number_format(props, self._gates)):
             if given not in {'string', 'array'}:
                 yield self._mistyped(at, props['format'], {'integer': 'int64', 'number': 'float64'}.get(given, ''))
                 return
@@ -208,11 +221,16 @@ class Judge:
             yield self._wrong(at, value, f'should be at least {props["minLength"]} chars long')
         elif props.get('pattern') and not _matches(props['pattern'], value):
             yield self._wrong(at, value, f"should match '{props['pattern']}'")
-        if (check := format_check(props.get('format'))) and not check(value):
+        if (check := text_check(props, self._gates)) and not check(value):
             yield self._mistyped(at, props['format'], value)
 
     def _number(self, props: Props, value: float, at: str) -> Iterator[Invalid]:
         """Check the bounds of a number. As upstream, they are truncated to integers for an integer."""
+        if limits := number_range(props, self._gates):
+            form = f'with format {word}' if (word := number_format(props, self._gates)) else '(default format)'
+            for name in _misfits(props, limits, value):
+                why = f'{name} value must be of type {props["type"]} {form} in {at}'
+                yield Invalid(self._field(''), f'Invalid value: "": {why}')
         step, low, high = (type(value)(props[w]) if w in props else None for w in ('multipleOf', 'minimum', 'maximum'))
         if step is not None and step <= 0:
             why = f'factor MultipleOf declared for {at} must be positive: {_shown(step)}'
@@ -263,7 +281,8 @@ class Judge:
         for word in ('anyOf', 'oneOf'):
             if not props.get(word):
                 continue
-            tried = [(judge := Judge(self._base), judge.errors(part, value, MISSING, at)) for part in props[word]]
+            judges = [(Judge(self._base, self._gates), part) for part in props[word]]
+            tried = [(judge, judge.errors(part, value, MISSING, at)) for judge, part in judges]
             fitting = sum(not found for _, found in tried)
             if word == 'oneOf' and fitting != 1:
                 outcome = f'Found {fitting} valid alternatives' if fitting else 'Found none valid'
@@ -276,7 +295,7 @@ class Judge:
         if any(results):
             yield from (error for found in results for error in found)
             yield complaint(f'must validate all the schemas (allOf){". None validated" if all(results) else ""}')
-        if 'not' in props and not Judge().errors(props['not'], value):
+        if 'not' in props and not Judge('', self._gates).errors(props['not'], value):
             yield complaint('must not validate the schema (not)')
 
 

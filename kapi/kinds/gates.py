@@ -84,6 +84,9 @@ FIELDS = {
     ),
     'ContainerStopSignals': Gated({'PodSpec': [f'{_CONTAINERS}.lifecycle.stopSignal']}, _drop_stop_signals),
     'CoordinatedLeaderElection': Gated({'Lease': ['spec.strategy|preferredHolder']}),
+    'CRDObservedGenerationTracking': Gated(
+        {'CustomResourceDefinition': ['status.observedGeneration', 'status.conditions.observedGeneration']}
+    ),
     'CrossNamespaceVolumeDataSource': Gated(
         {'PersistentVolumeClaim': ['spec.dataSourceRef.namespace']}, _drop_foreign_source
     ),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kapi import addons
+from kapi.crd.strategy import FORBIDDEN_CREATES, TERMINATING
 from kapi.errors import BadRequest, MethodNotAllowed, NotFound
 from kapi.registry.kind import Kind
 from kapi.server import helm
@@ -82,9 +83,10 @@ def _resource_handler(ctx: Context, kind: Kind) -> Handler:
         raise unknown_path(info.path)
     _check_scope(ctx, kind)
     if info.verb not in kind.verbs:
-        if kind.edition and info.verb == 'create':
-            raise MethodNotAllowed('create not allowed while custom resource definition is terminating')
-        raise _unsupported(kind, info.verb)
+        if not (kind.edition and info.verb == 'create'):
+            raise _unsupported(kind, info.verb)
+        if not ctx.server.gates.is_open(FORBIDDEN_CREATES):  # or else the strategy refuses it, by its name
+            raise MethodNotAllowed(TERMINATING)
     return COMPUTED.get((info.group, info.plural), VERBS)[info.verb]
 
 

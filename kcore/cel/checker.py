@@ -126,7 +126,8 @@ class Checker:
 
     def _loop(self, node: Typed) -> Type:
         e = node.e
-        if len(e.bound) == 2 and 'two variables' not in self._libraries:
+        library = 'list extensions' if e.word == 'sortBy' else 'two variables' if len(e.bound) == 2 else 'standard'
+        if library not in self._libraries:
             return self._undeclared(e, e.word)
         first, condition, following, last = expand(e)
         source, start = self._of(e.parts[0]), self._of(first)
@@ -143,7 +144,8 @@ class Checker:
         if not self._types.fit([(start.type, turn[1].type)]):
             self._mismatch(following, start.type, turn[1].type)
         node.parts = [source, start, *turn, *self._within({RESULT: start.type}, last)]
-        return self._types.resolved(node.parts[-1].type)
+        found = self._types.resolved(node.parts[-1].type)
+        return self._call(node, '@sortByAssociatedKeys', [over, found], method=True) if e.word == 'sortBy' else found
 
     def _optional_map(self, node: Typed) -> Type:
         e = node.e

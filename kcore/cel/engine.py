@@ -11,10 +11,12 @@ from functools import lru_cache
 from typing import Any
 
 from kcore.cel.library import implementation
+from kcore.cel.library.lists import sorted_by
 from kcore.cel.library.operators import has_key
 from kcore.cel.names import unescape
 from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
 from kcore.cel.prices import PRICES, TURNS
+from kcore.cel.releases import NOT_EVERYWHERE
 from kcore.cel.values import NONE, TYPE_NAMES, Domains, EvalError, Maybe, NoOverload, UInt
 
 CALL_COST_MAX = 1_000_000
@@ -33,8 +35,8 @@ class Budget:
 
     def __init__(self) -> None:
         self.left = BUDGET
-        self.extras: set[str] = set()
-        """The functions that were called in a way that Kubernetes does not have."""
+        self.extras: set[tuple[str, str]] = set()
+        """The library and the name of each function that was called and that some release of Kubernetes lacks."""
 
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
         """Evaluate an expression and charge its cost. Raises CompileError, EvalError, OverBudget."""
@@ -57,7 +59,7 @@ class Budget:
 class _Frame:
     names: dict[str, Any]
     left: int
-    extras: set[str]
+    extras: set[tuple[str, str]]
 
 
 Step = Callable[[_Frame], Any]
@@ -113,6 +115,12 @@ def _is_constant(e: Expr) -> bool:
 
 def _bool(value: Any) -> bool:
     if not isinstance(value, bool):
+        raise NoOverload
+    return value
+
+
+def _list(value: Any) -> list[Any]:
+    if not isinstance(value, list):
         raise NoOverload
     return value
 
@@ -234,8 +242,8 @@ def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Ste
     def run(f: _Frame) -> Any:
         given = [part(f) for part in parts]
         overload = implementation(name, *map(type, given))
-        if overload.library == 'extras':
-            f.extras.add(name)
+        if overload.library in NOT_EVERYWHERE:
+            f.extras.add((overload.library, name))
         f.left -= 1 if price is None else price(*given)
         if f.left < 0:
             raise OverBudget
@@ -271,7 +279,8 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
             rounds = _iterate(f, over, e.bound, max(TURNS[e.word][0], 1))
             if filters:
                 rounds = (key for key in rounds if _bool(filters[0](f)))
-            return _fold(e.word, f, rounds, body)
+            found = _fold(e.word, f, rounds, body)
+            return sorted_by(_list(over), found) if e.word == 'sortBy' else found
         finally:
             f.names = outer
 

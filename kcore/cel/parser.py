@@ -25,7 +25,7 @@ NESTING_MAX = 64
 EXPRESSIONS_KEPT = 2_048
 _MACROS = {
     **{(name, 1 + n): n for name in ('all', 'exists', 'exists_one', 'existsOne') for n in (1, 2)},
-    **dict.fromkeys((('map', 2), ('map', 3), ('filter', 2), ('optMap', 2), ('optFlatMap', 2)), 1),
+    **dict.fromkeys((('map', 2), ('map', 3), ('filter', 2), ('sortBy', 2), ('optMap', 2), ('optFlatMap', 2)), 1),
     **{(name, n): 2 for name in ('transformList', 'transformMap', 'transformMapEntry') for n in (3, 4)},
 }
 """The number of loop variables of each macro, by its name and number of arguments."""

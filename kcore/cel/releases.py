@@ -8,25 +8,33 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-SINCE: Mapping[str, int] = {
-    'standard': 0, 'strings': 0, 'lists': 0, 'regex': 0, 'urls': 0,
-    'authorizer': 27,
-    'optionals': 28, 'quantities': 28,
-    'formatting': 29, 'sets': 29, 'checked literals': 29,
-    'addresses': 30,
-    'formats': 31, 'selectors': 31,
-    'two variables': 32,
-    'semver': 33,
-}  # fmt: skip
-"""The minor release that introduced each library."""
-UNRELEASED = frozenset({'patches', 'extras'})
-"""The libraries of mutating policies, and the functions that Kubeling 0.1 and 0.2 accepted beyond Kubernetes."""
-RELEASE = 33
+from kcore.features.gates import Gates
+
+_ALWAYS = frozenset({
+    'standard', 'strings', 'lists', 'regex', 'urls', 'authorizer', 'optionals', 'quantities', 'formatting', 'sets',
+    'checked literals', 'addresses', 'formats', 'selectors', 'two variables',
+})  # fmt: skip
+_EVALUATED = {'list extensions': 'CEL has list extensions', 'includes': 'CEL has includes()'}
+_ACCEPTED = {
+    'semver': 'new CEL expressions may use semver',
+    'list extensions': 'new CEL expressions may use list extensions',
+    'includes': 'new CEL expressions may use includes()',
+}
+"""The rule from which on a library is evaluated, and the one from which on it is accepted."""
+STORED = _ALWAYS | _ACCEPTED.keys() | {'patches', 'extras'}
+"""Also the library of mutating policies, and the functions that Kubeling 0.1 and 0.2 accepted beyond Kubernetes."""
+NOT_EVERYWHERE = frozenset({'extras', *_EVALUATED})
+"""The libraries that some release of Kubernetes does not evaluate. We evaluate all."""
 
 
-def for_new_expressions(release: int = RELEASE) -> frozenset[str]:
-    return frozenset(name for name, since in SINCE.items() if since < release)
+def for_new_expressions(gates: Gates) -> frozenset[str]:
+    return _ALWAYS | _open(_ACCEPTED, gates)
 
 
-NEW = for_new_expressions()
-STORED = UNRELEASED | SINCE.keys()
+def of_release(gates: Gates) -> frozenset[str]:
+    """The libraries that Kubernetes evaluates in this release."""
+    return _ALWAYS | (_ACCEPTED.keys() - _EVALUATED.keys()) | _open(_EVALUATED, gates)
+
+
+def _open(rules: Mapping[str, str], gates: Gates) -> set[str]:
+    return {library for library, rule in rules.items() if gates.is_open(rule)}

@@ -34,6 +34,7 @@ GATES = {
     'ContainerRestartRules': Gate(35, (34, None)),
     'ContainerStopSignals': Gate(None),
     'CoordinatedLeaderElection': Gate(None),
+    'CRDObservedGenerationTracking': Gate(36, (35, None)),
     'CrossNamespaceVolumeDataSource': Gate(None),
     'CSIServiceAccountTokenSecrets': Gate(35),
     'CSIVolumeHealth': Gate(None),
@@ -145,6 +146,20 @@ RULES: dict[str, Gate] = {
     'more errors match declarative validation': Gate(37),
     # Authentication, authorization and admission.
     # Custom resources and CEL.
+    'CEL has list extensions': Gate(34),
+    'creates under a terminating CRD are forbidden': Gate(34),
+    'new CEL expressions may use semver': Gate(34),
+    'unknown formats in CRDs get a warning': Gate(34),
+    'CRDs have formats for names': Gate(35),
+    'errors of CEL rules show the value': Gate(35),
+    'new CEL expressions may use list extensions': Gate(35),
+    'numbers of custom resources must fit their format': Gate(36),
+    'status writes own no metadata of custom resources': Gate(36),
+    'CEL has includes()': Gate(37),
+    'CRDs show their scope and versions': Gate(37),
+    'the cost of CEL rules assumes names of 253 characters': Gate(37),
+    'sets of objects in CRDs get a warning': Gate(37),
+    'new CEL expressions may use includes()': Gate(None),
     # Controllers and the scheduler.
     'autoscalers show memory in binary units': Gate(34),
     'autoscalers use the requests of the pod': Gate(34),

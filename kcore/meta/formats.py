@@ -141,8 +141,8 @@ FORMATS: Mapping[str, Check] = {
     'duration': lambda value: bool(go_duration(value)),
     'datetime': _date_time,
 }
-
-
-def format_check(word: str | None) -> Check | None:
-    """The check for a `format` name, ignoring its hyphens; None for an unknown format."""
-    return FORMATS.get(word.replace('-', '')) if word else None
+_SHORT_NAME = '[a-z0-9](?:[-a-z0-9]*[a-z0-9])?'
+NAME_FORMATS: Mapping[str, Check] = {
+    'k8sshortname': lambda value: len(value) <= 63 and _pattern(_SHORT_NAME)(value),
+    'k8slongname': lambda value: len(value) <= 253 and _pattern(rf'{_SHORT_NAME}(?:\.{_SHORT_NAME})*')(value),
+}

@@ -112,7 +112,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         ),
         ValidatingPolicies(
             cache, needs.find_kind, authz, selection=selection,
-            checking=TypeChecking(needs.find_resource, needs.node),
+            checking=TypeChecking(needs.find_resource, needs.node, needs.gates),
         ),
         ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
         ResourceQuota(cache, needs.env),

@@ -83,7 +83,7 @@ class ValidatingPolicies(Plugin):
                 for broken in _judge(bound, scope):
                     denials += self._act(a, bound, broken)
                 if not isinstance(scope, CelError):
-                    a.warnings.extend(f'{bound.title}: {text}' for text in scope.warnings())
+                    a.warnings.extend(f'{bound.title}: {text}' for text in scope.warnings(a.kind.strategy.gates))
                     _annotate(a, bound, scope)
         except CelError as e:
             if not bound.may_fail:

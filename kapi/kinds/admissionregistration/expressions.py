@@ -12,7 +12,7 @@ from kapi.cel.admission import ALWAYS, AUTHORIZER, variables_type
 from kapi.kinds.field import Field, unique
 from kcore.cel.compiler import check, instantiation_error
 from kcore.cel.lexer import CompileError
-from kcore.cel.releases import NEW, STORED
+from kcore.cel.releases import STORED, for_new_expressions
 from kcore.cel.types import BOOL, DYN, Type
 from kcore.cel.values import PROTOBUF_NAMES
 from kcore.meta import names
@@ -61,7 +61,8 @@ class Expressions:
         try:
             if len(field.text.encode()) > EXPRESSION_BYTES_MAX:
                 raise CompileError(f'the expression exceeds {EXPRESSION_BYTES_MAX} bytes')
-            tree = check(field.text, {**self._names, **more}, STORED if lenient else NEW)
+            libraries = STORED if lenient else for_new_expressions(field.gates)
+            tree = check(field.text, {**self._names, **more}, libraries)
         except CompileError as e:
             if field.text not in self._stored or self._changed:
                 field.invalid(f'compilation failed: {e}')

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from copy import deepcopy
 from datetime import datetime
+from functools import partial
 
 import orjson
 
@@ -12,12 +13,13 @@ from kapi.crd.approval import ANNOTATION, approval
 from kapi.crd.embedded import kind_complaints
 from kapi.crd.names import has_bad_bundle
 from kapi.kinds.admissionregistration.webhooks import check_client, check_review_versions
-from kapi.kinds.apiextensions.versions import check_versions, joined_label, schema_errors
+from kapi.kinds.apiextensions.versions import check_versions, joined_label, new_warnings, schema_errors
 from kapi.kinds.base import BuiltinStrategy, ensure_spec
 from kapi.kinds.field import Field
 from kapi.registry.broken import invalid
-from kapi.registry.kind import Kind, Status
+from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid
+from kapi.registry.table import CREATED_AT
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path, set_condition, spec_of, status_of
@@ -116,10 +118,16 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         _names(status['acceptedNames'])
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        versions, before = (spec_of(crd).get('versions') or [] for crd in (new, old or {}))
-        yield from schema_errors(versions, before, self.gates)
+        yield from schema_errors(_versions(new), _versions(old or {}), self.gates)
         yield from super().validate(new, old)
         yield from _stored(new)
+
+    def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
+        return iter(new_warnings(_versions(new), _versions(old or {}), self.gates))
+
+
+def _versions(crd: Obj) -> list[Obj]:
+    return spec_of(crd).get('versions') or []
 
 
 def _group(group: str) -> names.Complaints:
@@ -158,7 +166,7 @@ def _conversion(conversion: Field) -> None:
 
 
 def _stored(new: Obj) -> Iterator[Invalid]:
-    versions, stored = spec_of(new).get('versions') or (), status_of(new).get('storedVersions')
+    versions, stored = _versions(new), status_of(new).get('storedVersions')
     if not stored:
         yield invalid('status.storedVersions', [], 'must have at least one stored version')
         return
@@ -175,6 +183,15 @@ def _stored(new: Obj) -> Iterator[Invalid]:
             yield invalid(f'status.storedVersions[{i}]', name, why)
 
 
+def _served(crd: Obj, _now: datetime) -> str:
+    return ','.join(sorted(v['name'] + '(storage)' * v['storage'] for v in _versions(crd) if v['served']))
+
+
+def _short_names(crd: Obj, _now: datetime) -> str:
+    return ','.join(get_path(crd, 'spec.names.shortNames') or ())
+
+
+_column = partial(Col, gate='CRDs show their scope and versions')
 KIND = Kind(
     resource=Resource(
         'apiextensions.k8s.io', 'v1', 'customresourcedefinitions', 'CustomResourceDefinition', namespaced=False
@@ -183,4 +200,19 @@ KIND = Kind(
     short=('crd', 'crds'),
     categories=('api-extensions',),
     subresources=(Status(),),
+    columns=(
+        _column('Scope', 'spec.scope', description='Cluster or Namespaced.'),
+        _column('Versions', _served, description='Versions that are served.'),
+        CREATED_AT,
+        _column('Group', 'spec.group', priority=1, description='API group of the kind.'),
+        _column('Kind', 'spec.names.kind', priority=1, description='The kind that is defined.'),
+        _column('ShortNames', _short_names, priority=1, description='Short names of the resource.'),
+        _column(
+            'Established',
+            lambda crd, _: condition_is(crd, 'Established'),
+            'boolean',
+            priority=1,
+            description='Whether the kind is served.',
+        ),
+    ),
 )

@@ -11,6 +11,7 @@ from functools import cache
 
 from kapi.crd.checks import check_schema
 from kapi.crd.expressions import expressions_of
+from kapi.crd.formats import schema_warnings
 from kapi.crd.paths import BadPath, follow
 from kapi.kinds.field import Field
 from kapi.registry.broken import too_many
@@ -48,7 +49,8 @@ def check_versions(spec: Field) -> None:
         version['name'].matches(joined_label)
         _deprecation(version)
         if _schema(version.value) is None:
-            version['schema']['openAPIV3Schema'].required('schemas are required')
+            why = '' if spec.gates.is_open('errors are shorter') else 'schemas are required'
+            version['schema']['openAPIV3Schema'].required(why)
     for columns, _ in _hoisted(spec, 'additionalPrinterColumns'):
         for column in columns:
             _column(column)
@@ -141,6 +143,14 @@ def schema_errors(versions: list[Obj], before: list[Obj], gates: Gates) -> Itera
     for at, props, has_status in _schemas(versions):
         if not any(props == old and has_status <= had_status for _, old, had_status in known):
             yield from (error for error, gist in errors(at, props, has_status).items() if gist not in spared())
+
+
+def new_warnings(versions: list[Obj], before: list[Obj], gates: Gates) -> list[str]:
+    """The warnings about the versions' schemas that the stored versions did not get."""
+    new, old = ([props for _, props, _ in _schemas(listed)] for listed in (versions, before))
+    found = schema_warnings(new, gates) if new != old else []
+    given = set(schema_warnings(old, gates)) if found else ()
+    return [text for text in found if text not in given]
 
 
 def _schemas(versions: list[Obj]) -> list[tuple[str, Props, bool]]:

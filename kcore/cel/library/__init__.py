@@ -26,7 +26,7 @@ LIBRARIES: Mapping[str, Table] = {
     'optionals': operators.OPTIONALS, 'two variables': operators.TWO_VARIABLES,
     'strings': strings.STRINGS, 'regex': strings.REGEX, 'patches': strings.PATCHES,
     'formatting': conversions.FORMATTING,
-    'lists': lists.LISTS, 'sets': lists.SETS,
+    'lists': lists.LISTS, 'list extensions': lists.EXTENSIONS, 'includes': lists.INCLUDES, 'sets': lists.SETS,
     'quantities': units.QUANTITIES, 'semver': units.SEMVER,
     'addresses': network.ADDRESSES, 'urls': network.URLS,
     'formats': formats.FORMATS_BY_NAME,

@@ -1,6 +1,6 @@
-"""Functions that Kubernetes 1.33 does not enable. Rules and policies stored by Kubeling 0.1 and 0.2 may call them.
+"""Functions that Kubernetes does not enable. Rules and policies stored by Kubeling 0.1 and 0.2 may call them.
 
-Source: cel-go ext/{math,encoders,lists}.go.
+Source: cel-go ext/{math,encoders}.go.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from kcore.cel.library.lists import comparable, extreme, total
+from kcore.cel.library.lists import extreme, flatten, total
 from kcore.cel.library.operators import NUMBER, has_key, in_list
 from kcore.cel.library.table import Table
 from kcore.cel.library.times import Duration
 from kcore.cel.library.units import compare
-from kcore.cel.values import INT_MIN, UINT_MAX, EvalError, UInt, identity, int64
+from kcore.cel.values import INT_MIN, UINT_MAX, EvalError, UInt, int64
 
 
 def _spread(function: Callable[[list[Any]], Any]) -> Callable[..., Any]:
@@ -47,18 +47,6 @@ def _decode(text: str) -> bytes:
         raise EvalError('illegal base64 data') from None
 
 
-def _flatten(items: list[Any], depth: int = 1) -> list[Any]:
-    return [
-        x for item in items for x in (_flatten(item, depth - 1) if depth > 0 and isinstance(item, list) else [item])
-    ]
-
-
-def _slice(items: list[Any], start: int, end: int) -> list[Any]:
-    if not 0 <= start <= end <= len(items):
-        raise EvalError(f'cannot slice({start}, {end}), list is length {len(items)}')
-    return items[start:end]
-
-
 EXTRAS: Table = {
     **dict.fromkeys(('math/greatest(...) dyn', 'max(...) dyn'), _spread(partial(extreme, max))),
     **dict.fromkeys(('math/least(...) dyn', 'min(...) dyn'), _spread(partial(extreme, min))),
@@ -82,14 +70,10 @@ EXTRAS: Table = {
     'base64/encode(bytes) string': lambda data: base64.b64encode(data).decode(),
     'base64/encode(string) string': lambda text: base64.b64encode(text.encode()).decode(),
     'base64/decode(string) bytes': _decode,
-    'lists/range(int) list<int>': lambda count: list(range(count)),
-    'string|list<T>.reverse() dyn': lambda items: items[::-1],
+    'string.reverse() string': lambda text: text[::-1],
     'list<T>.contains(dyn) bool': lambda items, item: in_list(item, items),
     'map<K,V>.contains(dyn) bool': lambda mapping, key: has_key(key, mapping),
-    'list<T>.distinct() list<T>': lambda items: list({identity(item): item for item in items}.values()),
-    'list<T>.flatten(int?) list<dyn>': _flatten,
-    'list<T>.slice(int, int) list<T>': _slice,
-    'list<T>.sort() list<T>': lambda items: sorted(comparable(items)),
+    'list<T>.flatten() list<dyn>': flatten,
     'kubernetes.Quantity.sign() int': lambda q: compare(q.amount, 0),
     'string(type<T>) string': lambda t: t.name,
     '-_(duration) duration': lambda d: Duration(-d.ns),

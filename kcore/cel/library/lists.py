@@ -1,4 +1,4 @@
-"""Lists, and lists as sets. Source: apiserver pkg/cel/library/lists.go, cel-go ext/sets.go."""
+"""Lists, and lists as sets. Source: apiserver pkg/cel/library/lists.go, cel-go ext/{lists,sets}.go."""
 
 from __future__ import annotations
 
@@ -52,6 +52,34 @@ def _set(items: list[Any]) -> set[Hashable]:
     return set(map(identity, items))
 
 
+def flatten(items: list[Any], depth: int = 1) -> list[Any]:
+    if depth < 0:
+        raise EvalError('level must be non-negative')
+    return [x for item in items for x in (flatten(item, depth - 1) if depth and isinstance(item, list) else [item])]
+
+
+def _slice(items: list[Any], start: int, end: int) -> list[Any]:
+    if 0 <= start <= end <= len(items):
+        return items[start:end]
+    why = 'start index must be less than or equal to end index' if start > end else f'list is length {len(items)}'
+    raise EvalError(f'cannot slice({start}, {end}), {"negative indexes not supported" if min(start, end) < 0 else why}')
+
+
+def _distinct(items: list[Any]) -> list[Any]:
+    first: dict[Hashable, Any] = {}
+    for item in items:
+        first.setdefault(identity(item), item)
+    return list(first.values())
+
+
+def sorted_by(items: list[Any], keys: list[Any]) -> list[Any]:
+    return [item for _, item in sorted(zip(comparable(keys), items, strict=False), key=lambda pair: pair[0])]
+
+
+def _includes(items: Any, wanted: Any) -> bool:
+    return any(equal(item, wanted) for item in (items if isinstance(items, list) else [items]))
+
+
 _SUMMABLE = ('int', 'uint', 'double', 'duration')
 _COMPARABLE = (*_SUMMABLE, 'bool', 'timestamp', 'string', 'bytes')
 LISTS: Table = {
@@ -61,6 +89,17 @@ LISTS: Table = {
     'list<T>.indexOf(T) int': lambda items, wanted: _position(items, wanted, range(len(items))),
     'list<T>.lastIndexOf(T) int': lambda items, wanted: _position(items, wanted, reversed(range(len(items)))),
 }
+EXTENSIONS: Table = {
+    'lists/range(int) list<int>': lambda count: list(range(count)),
+    'list<T>.distinct() list<T>': _distinct,
+    'list<list<T>>.flatten() list<T>': flatten,
+    'list<dyn>.flatten(int) list<dyn>': flatten,
+    'list<T>.reverse() list<T>': lambda items: items[::-1],
+    'list<T>.slice(int, int) list<T>': _slice,
+    **{f'list<{t}>.sort() list<{t}>': lambda items: sorted(comparable(items)) for t in _COMPARABLE},
+    **{f'list<T>.@sortByAssociatedKeys(list<{t}>) list<T>': sorted_by for t in _COMPARABLE},
+}
+INCLUDES: Table = {'dyn.includes(dyn) bool': _includes}
 SETS: Table = {
     'sets/contains(list<T>, list<T>) bool': lambda a, b: _set(a) >= _set(b),
     'sets/equivalent(list<T>, list<T>) bool': lambda a, b: _set(a) == _set(b),

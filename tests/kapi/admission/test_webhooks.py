@@ -296,7 +296,7 @@ FAILING, ASKING = "object.data.nope == ''", "authorizer.path('/').check('get').a
     (["request.subResource == ''"], {}, 'Deny', (422, 'no such key: subResource')),
     ([' && '.join([ASKING] * 3)], {}, 'Deny', (422, 'cost limit exceeded')),
     (['true'], {'paramKind': {'apiVersion': 'v1', 'kind': 'Nothing'}}, 'Warn', (422, 'failed to configure policy')),
-    (["!object.data.contains('x')"], {}, 'Deny', (201, 'Kubernetes 1.33 fails on this use of contains()')),
+    (["!object.data.contains('x')"], {}, 'Deny', (201, 'Kubernetes 1.37 fails on this use of contains()')),
 ])  # fmt: skip
 async def test_a_policy_handles_errors_as_upstream_does(
     api: Any, sources: Any, more: Any, action: str, outcome: Any

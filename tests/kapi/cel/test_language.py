@@ -13,10 +13,12 @@ from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library import FUNCTIONS
 from kcore.cel.prices import PRICES
-from kcore.cel.releases import NEW, STORED, for_new_expressions
+from kcore.cel.releases import STORED, for_new_expressions, of_release
 from kcore.cel.types import DYN
 from kcore.cel.values import EvalError, type_name
+from kcore.features.gates import gates_of
 
+NEW = for_new_expressions(gates_of('1.33'))
 NAMES = {'o': {'a': {'b': 1}, 'list': [3, 4]}}
 TRUE = r"""
 'éé'.size() == 2 && size('😀') == 1 && size(b'é') == 2 && 'éx'.indexOf('x') == 1 && 'éx'.charAt(1) == 'x'
@@ -108,10 +110,32 @@ def test_only_a_stored_expression_may_use_features_that_upstream_lacks(source, w
         check(source, {'o': DYN}, NEW)
 
 
-def test_a_library_is_accepted_one_release_after_its_introduction():
-    assert check("isSemver('1.2.3')", {}, for_new_expressions(34)).type.name == 'bool'
-    with pytest.raises(CompileError, match="undeclared reference to 'all'"):
-        check('[1].all(i, n, true)', {}, for_new_expressions(32))
+@pytest.mark.parametrize(('source', 'refusing', 'accepting'), [
+    ("isSemver('1.2.3')", '1.33', '1.34'), ('[2, 1].sort()', '1.34', '1.35'), ('[1].sortBy(n, -n)', '1.34', '1.35'),
+])  # fmt: skip
+def test_a_library_is_accepted_one_release_after_its_introduction(source, refusing, accepting):
+    check(source, {}, for_new_expressions(gates_of(accepting)))
+    check(source, {}, of_release(gates_of(refusing)))
+    with pytest.raises(CompileError, match='undeclared reference'):
+        check(source, {}, for_new_expressions(gates_of(refusing)))
+
+
+@pytest.mark.parametrize('source', [
+    '[3, 1, 2].sort().reverse().slice(0, 2) == [3, 2]', '[[1], [2, 1]].flatten().distinct() == [1, 2]',
+    "['bb', 'a', 'ccc'].sortBy(s, -size(s))[0].startsWith('c')", '[[[1]], [[2]]].flatten(2) == [1, 2]',
+    'lists.range(3).includes(2) && !lists.range(3).includes(3)', "'a'.includes('a') && !'ab'.includes('a')",
+])  # fmt: skip
+def test_list_extensions_are_typed_and_evaluated(source):
+    assert check(source, {}, of_release(gates_of('1.37'))).type.name == 'bool'
+    assert Budget().evaluate(source, {}) is True
+
+
+def test_only_lists_with_ordered_keys_are_sorted():
+    for source in ('[[1]].sort()', '[1].sortBy(n, [n])', "{'a': 1}.sortBy(k, k)"):
+        with pytest.raises(CompileError, match='no matching overload'):
+            check(source, {}, for_new_expressions(gates_of('1.37')))
+    with pytest.raises(EvalError):
+        Budget().evaluate("dyn({'a': 1}).sortBy(k, k)", {})
 
 
 @pytest.mark.parametrize(('source', 'found'), [

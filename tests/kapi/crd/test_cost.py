@@ -15,11 +15,13 @@ from kapi.cel.schemas import type_of_decl
 from kapi.crd.checks import check_schema
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
 from kcore.cel.compiler import check
-from kcore.cel.releases import NEW
+from kcore.cel.releases import for_new_expressions
+from kcore.features.gates import DEFAULT
 
 
 def estimate(rule: str, decl: Decl) -> int:
-    return cost.estimate(check(rule, dict.fromkeys(('self', 'oldSelf'), type_of_decl(decl)), NEW), decl)
+    names = dict.fromkeys(('self', 'oldSelf'), type_of_decl(decl))
+    return cost.estimate(check(rule, names, for_new_expressions(DEFAULT)), decl)
 
 
 def limited(props: dict[str, Any], word: str, most: int | None) -> dict[str, Any]:

@@ -313,7 +313,7 @@ async def test_a_deleted_definition_waits_for_custom_resources_with_finalizers(c
     assert (await custom.api.post(custom.path, body)).status == 201
     await custom.api.delete(f'{CRDS}/crontabs.stable.example.com')
     await custom.until('crontabs.stable.example.com', terminating)
-    assert (await custom.create({}, 'late')).status == 405
+    assert (await custom.create({}, 'late')).status == 403
     async with custom.api.watch(f'{CRDS}?watch=true&resourceVersion=0') as event:
         await custom.api.patch(f'{custom.path}/x', {'metadata': {'finalizers': None}})
         while (await event())['type'] != 'DELETED':

@@ -15,8 +15,10 @@ from kapi.crd.rules import Evaluation, compile_tree
 from kapi.crd.values import MISSING, Judge, Values
 from kapi.schemas.structural import Structural
 from kcore.env import Env
+from kcore.features.gates import gates_of
 
 INT, STR = {'type': 'integer'}, {'type': 'string'}
+OLDEST = gates_of('1.33')
 RULES = 'x-kubernetes-validations'
 
 
@@ -27,7 +29,7 @@ def fields(**properties: Any) -> dict[str, Any]:
 def judged(props: dict[str, Any], new: Any, old: Any = MISSING) -> list[tuple[str, str]]:
     tree = compile_tree(props)
     assert tree is not None
-    return [(b.field, b.message) for b in Evaluation().run(tree, new, old)]
+    return [(b.field, b.message) for b in Evaluation(OLDEST).run(tree, new, old)]
 
 
 def ruled(rule: str, **extra: Any) -> dict[str, Any]:
@@ -178,7 +180,7 @@ def test_an_invalid_rule_makes_its_definition_invalid(rule: str, text: str) -> N
     ],
 )  # fmt: skip
 def test_the_usual_mistakes_in_a_schema_are_named(props: dict[str, Any], expected: str) -> None:
-    assert expected in [f'{b.field}: {b.message}' for b in check_schema(props, 'x')]
+    assert expected in [f'{b.field}: {b.message}' for b in check_schema(props, 'x', gates=OLDEST)]
 
 
 def test_a_valid_schema_has_no_errors() -> None:

@@ -9,22 +9,22 @@ import pytest
 
 from kapi.crd.conversion import Renaming
 from kapi.crd.definition import Version, build
+from kapi.crd.formats import text_check
 from kapi.crd.names import accept
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
 from kapi.registry.table import cells
 from kapi.registry.write import STATUS
 from kcore.env import Env
-from kcore.meta.formats import format_check
 from kcore.meta.objects import Obj
 from tests.kapi.crd.conftest import definition
-from tests.kapi.crd.test_rules import INT, RULES, STR, fields
+from tests.kapi.crd.test_rules import INT, OLDEST, RULES, STR, fields
 
 INNER = {'type': 'object', 'x-kubernetes-embedded-resource': True, 'x-kubernetes-preserve-unknown-fields': True}
 POSITIVE = {**INT, RULES: [{'rule': 'self > 0'}]}
 
 
 def served(spec: Obj, **more: Any) -> Version:
-    return build(definition(spec, **more), Renaming())[0]
+    return build(definition(spec, **more), Renaming(), OLDEST)[0]
 
 
 def thing(spec: Any, **metadata: Any) -> Obj:
@@ -39,7 +39,7 @@ def definition_errors(new: Obj, old: Obj | None = None) -> list[str]:
     for crd in filter(None, (old, new)):
         KIND.strategy.default(crd)
         KIND.strategy.prepare(crd, None)
-    return [error.field.rpartition('openAPIV3Schema')[2] for error in KIND.strategy.validate(new, old)]
+    return [error.field.rpartition('openAPIV3Schema')[2] for error in KIND.under(OLDEST).strategy.validate(new, old)]
 
 
 @pytest.mark.parametrize('name', ['My_Thing', 'a b:c', 'a' * 254])
@@ -101,7 +101,7 @@ def test_what_was_stored_below_additional_properties_is_read_whole() -> None:
     ('isbn', '0321751043', '0321751044'), ('creditcard', '4111 1111 1111 1111', '4111111111111112'),
 ])  # fmt: skip
 def test_a_format_is_checked_as_upstream(word: str, good: str, bad: str) -> None:
-    check = format_check(word)
+    check = text_check({'format': word}, OLDEST)
     assert (check(good), check(bad)) == (True, False)
 
 
@@ -149,7 +149,7 @@ def test_a_deprecated_version_names_its_successor() -> None:
 
 def test_the_table_of_definitions_shows_the_creation_time(env: Env) -> None:
     created = '2026-01-01T00:00:00Z'
-    assert cells(KIND, thing({}, creationTimestamp=created), env.clock.wall()) == ['a', created]
+    assert cells(KIND.under(OLDEST), thing({}, creationTimestamp=created), env.clock.wall()) == ['a', created]
 
 
 async def test_a_status_write_comes_to_own_the_labels_that_it_sends_although_they_are_ignored(custom, crd_tools):

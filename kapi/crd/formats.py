@@ -1,0 +1,69 @@
+"""Which `format` words a release knows, and the warnings about a definition's schemas.
+
+Source: apiextensions-apiserver pkg/apiserver/validation/formats.go, pkg/registry/customresourcedefinition/strategy.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kapi.schemas.structural import LIST_TYPE, Props, children
+from kcore.features.gates import Gates
+from kcore.meta.formats import FORMATS, NAME_FORMATS, Check
+
+RANGES = 'numbers of custom resources must fit their format'
+_NUMERIC = {'integer': ('int32', 'int64'), 'number': ('float', 'double')}
+_FLOAT_MAX = (2 - 2**-24) * 2.0**127
+"""The first number that is rounded to infinity in 32 bits."""
+_LIMITS = {'int32': (-(2**31), 2**31 - 1), 'float': (-_FLOAT_MAX + 2**76, _FLOAT_MAX - 2**76)}
+
+
+def text_check(props: Props, gates: Gates) -> Check | None:
+    """The check of a string's format, whose hyphens do not count; None if the release ignores that format."""
+    word = props.get('format', '').replace('-', '')
+    if not word or (props.get('type', 'string') != 'string' and gates.is_open(RANGES)):
+        return None
+    return FORMATS.get(word) or (NAME_FORMATS.get(word) if gates.is_open('CRDs have formats for names') else None)
+
+
+def number_format(props: Props, gates: Gates) -> str:
+    """The format of a number; empty if the release ignores it."""
+    word: str = props.get('format', '')
+    return word if word in _NUMERIC.get(props.get('type', ''), ()) and gates.is_open(RANGES) else ''
+
+
+def number_range(props: Props, gates: Gates) -> tuple[float, float] | None:
+    """The lowest and the highest number that a type and its format can hold; None if nothing checks that."""
+    if not gates.is_open(RANGES):
+        return None
+    whole = (-(2**63), 2**63 - 1) if props.get('type') == 'integer' else None
+    return _LIMITS.get(number_format(props, gates), whole)
+
+
+def schema_warnings(schemas: list[Props], gates: Gates) -> list[str]:
+    if not gates.is_open('unknown formats in CRDs get a warning'):
+        return []
+    everywhere = [found for props in schemas for found in _all(props)]
+    found = [f'unrecognized format "{props["format"]}"' for props in everywhere if _is_unknown(props, gates)]
+    if gates.is_open('sets of objects in CRDs get a warning'):
+        sets = {
+            p['items'].get('type') for p in everywhere if p.get(LIST_TYPE) == 'set' and type(p.get('items')) is dict
+        }
+        why = 'is not supported by server-side apply or CEL validation rules'
+        found += (f'{LIST_TYPE}: set for items of type "{kind}" {why}' for kind in ('array', 'object') if kind in sets)
+    return found
+
+
+def _is_unknown(props: Props, gates: Gates) -> bool:
+    is_judged = 'format' in props and (props.get('type') == 'string' or gates.is_open(RANGES))
+    return is_judged and not (text_check(props, gates) or number_format(props, gates))
+
+
+def _all(props: Props) -> Iterator[Props]:
+    """The schemas with a format or a list type. A stack spares large schemas a chain of generators."""
+    todo = [props]
+    while todo:
+        if 'format' in (found := todo.pop()) or LIST_TYPE in found:
+            yield found
+        below = [*children(found), *(part for word in ('allOf', 'anyOf', 'oneOf') for part in found.get(word) or ())]
+        todo += reversed([*below, found['not']] if 'not' in found else below)
