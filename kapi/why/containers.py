@@ -11,6 +11,7 @@ from kapi.why.findings import Finding, Findings, ago, counted
 from kapi.why.inquiry import Inquiry
 from kapi.why.remedies import STARTS, advice_for
 from kcore.meta.objects import Obj, get_path, spec_of
+from kcore.meta.restarts import rule_action
 
 _EXIT_CODES = {
     0: 'The program ended normally, but the pod restarts it. Keep it in the foreground, or run it as a Job.',
@@ -22,8 +23,9 @@ _EXIT_CODES = {
     143: 'Exit code 143 means that the process was stopped with SIGTERM.',
 }
 _KILLED = frozenset({137, 143})
+_ALL = 'RestartingAllContainers'
 _NO_OBSTACLE = frozenset(
-    {'ContainerCreating', 'PodInitializing', 'CrashLoopBackOff', 'RunContainerError', 'PostStartHookError'}
+    {'ContainerCreating', 'PodInitializing', 'CrashLoopBackOff', 'RunContainerError', 'PostStartHookError', _ALL}
 )
 """The waiting reasons of a container that is just starting, or whose last termination tells more."""
 
@@ -56,9 +58,15 @@ class Container:
     async def _blocked(self, reason: str, detail: str) -> Finding:
         if reason not in images.PROBLEMS:
             return self._not_started(reason, detail)
-        message = f'{self._title} cannot start: its image "{self._spec.get("image")}" {images.PROBLEMS[reason]}.'
-        error = self._event(f'Failed to pull image "{self._spec.get("image")}"').get('message', detail)
-        advice = await images.advice(self._reader, self._pod, self._spec, reason, error=error, events=self._pod_events)
+        volume, source = images.failed_volume(self._pod, self._spec, detail, self._pod_events) or ('', self._spec)
+        image = (
+            f'the image "{source["image"]}" of its volume {volume}' if volume else f'its image "{source.get("image")}"'
+        )
+        message = f'{self._title} cannot start: {image} {images.PROBLEMS[reason]}.'
+        failure = f'Failed to pull image "{source.get("image")}"'
+        events = self._pod_events if volume else self._events
+        error = next((event['message'] for event in events if failure in event.get('message', '')), detail)
+        advice = await images.advice(self._reader, self._pod, source, reason, error=error, events=self._pod_events)
         return Finding(self._ref, reason, message, [error], advice)
 
     def _not_started(self, reason: str, detail: str) -> Finding:
@@ -91,9 +99,13 @@ class Container:
                 code in _KILLED or (event.get('lastTimestamp') or '') > (end.get('startedAt') or '')
             )
 
+        if end.get('reason') == _ALL:
+            message = f'{self._title} was stopped {when} because the exit of another container restarts all of them.'
+            return Finding(self._ref, _ALL, message, severity='info')
         if end.get('reason') == 'OOMKilled':
-            limit = get_path(self._spec, 'resources.limits.memory')
-            why = f'it used more than its memory limit of {limit}' if limit else 'memory ran out'
+            own = get_path(self._spec, 'resources.limits.memory')
+            limit, whose = own or get_path(self._pod, 'spec.resources.limits.memory'), 'it' if own else 'its pod'
+            why = f'{whose} used more than its memory limit of {limit}' if limit else 'memory ran out'
             advice = [f'Raise resources.{"limits" if limit else "requests"}.memory, or make the program use less.']
             return Finding(self._ref, 'OOMKilled', f'{self._title} was killed {when} because {why}.', (), advice)
         for probe in ('liveness', 'startup'):
@@ -106,7 +118,9 @@ class Container:
             details = [self._state['waiting'].get('message')] if hook_failed else []
             return Finding(self._ref, 'PostStartHook', message, details, advice)
         message = f'{self._title} exited {when} with code {code}.'
-        return Finding(self._ref, 'Exited', message, (), [_EXIT_CODES.get(code, '')])
+        action = rule_action(self._spec, code)
+        details = [f'That code matches a rule with the action {action} in its restartPolicyRules.'] if action else []
+        return Finding(self._ref, 'Exited', message, details, [] if action else [_EXIT_CODES.get(code, '')])
 
     async def _with_output(self, finding: Finding, *, previous: bool) -> Finding:
         lines = await self._reader.output(self._pod, self._name, previous=previous)

@@ -31,6 +31,8 @@ async def advice(
     policy = 'Set imagePullPolicy: IfNotPresent. Always is the default for the tag latest and for no tag.'
     if always and image in present:
         return [f'The node has this image, but the pull policy Always asks the registry. {policy}']
+    if reason == 'ErrImageNeverPull' and image in present:
+        return ["The node has pulled this image with another pod's login. Add that login to imagePullSecrets."]
     similar = sorted(name for name in present if _repository(name) == _repository(image) and '@' not in name)
     no_secret = reason != 'ErrImageNeverPull' and any(e.get('reason') == _NO_LOGIN for e in events)
     load = 'Load it with `docker save IMAGE | kctl image load`, or set imagePullPolicy: IfNotPresent.'
@@ -40,6 +42,17 @@ async def advice(
         load if reason == 'ErrImageNeverPull' else advice_for(PULLS, error),
         f'The pull policy Always ignores an image that was loaded. {policy}' if always else '',
     ]
+
+
+def failed_volume(pod: Obj, container: Obj, detail: str, events: Sequence[Obj]) -> tuple[str, Obj] | None:
+    """The `image` volume that a container waits for: its name, and its source with the field names of a container."""
+    mounted = {mount['name'] for mount in container.get('volumeMounts') or ()}
+    texts = [detail, *(e['message'] for e in events if detail and detail in e.get('message', ''))]
+    for volume in spec_of(pod).get('volumes') or ():
+        reference = get_path(volume, 'image.reference')
+        if reference and volume['name'] in mounted and any(f'"{reference}"' in text for text in texts):
+            return volume['name'], {'image': reference, 'imagePullPolicy': volume['image'].get('pullPolicy')}
+    return None
 
 
 async def _present(reader: Reader, node: Ref) -> set[str]:

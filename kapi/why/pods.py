@@ -35,6 +35,11 @@ _SURPRISES = frozenset({
     'ImageStandIn', 'SharedNetwork', 'SecurityNotEnforced', 'VolumesLost', 'FailedPreStopHook', 'UserNotSwitched',
 })  # fmt: skip
 """The reasons of warnings about a pod that runs, but not as its author expects."""
+_RESIZES = {
+    'Deferred': ('The resize of the pod waits for room on its node.', 'Request less, or shrink or move other pods.'),
+    'Infeasible': ('The node cannot resize the pod.', 'Request less, or create the pod again on a larger node.'),
+    'Error': ('The node could not apply the new resources yet.', 'A memory limit has to be above the current usage.'),
+}
 _EVICTIONS = {
     'Evicted': ('by its node, for lack of a resource', 'Set requests and limits that cover what the pod uses.'),
     'PreemptionByScheduler': ('to make room for a pod of higher priority', 'Add capacity, or raise its priority.'),
@@ -59,11 +64,19 @@ async def pod(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     for source in (
         _state(reader, ref, obj),
         surprises,
+        _resizes(ref, obj),
         machine.of_ready_pod(reader, ref, obj),
         policies.of_pod(reader, obj),
     ):
         async for finding in source:
             yield finding
+
+
+async def _resizes(ref: Ref, obj: Obj) -> Findings:
+    for condition in status_of(obj).get('conditions') or ():
+        if condition['type'].startswith('PodResize') and (reason := condition.get('reason')) in _RESIZES:
+            message, advice = _RESIZES[reason]
+            yield Finding(ref, f'Resize{reason}', message, [condition.get('message')], [advice], severity='waiting')
 
 
 async def _state(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:

@@ -38,6 +38,10 @@ STARTS: Remedies = (
         r'error mounting volumes: .*(?:not a directory|is a (?:file|directory))',
         'A file and a directory cannot cover each other. To mount one key as a file, set subPath to that key.',
     ),
+    (
+        r"couldn't parse env file|not found in file",
+        "An init container has to write that file, with lines like NAME='value'. The quotes are required.",
+    ),
     (r'error mounting volumes: subPath|(?i:subPath) ', 'Correct the subPath of that entry in volumeMounts.'),
     (
         r'error mounting volumes: .*read-only file system',

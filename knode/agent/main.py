@@ -162,7 +162,7 @@ class Agent:
         *, platform: Platform | None = None,
     ) -> None:  # fmt: skip
         self._config, self._env, self._handover = config, env, handover
-        self._metrics = metrics
+        self._metrics, self._release = metrics, client.release
         self._events = events = EventRecorder(
             client, env, 'kubelet', config.name, pace=Pace(config.event_qps, config.event_burst)
         )
@@ -217,7 +217,7 @@ class Agent:
             node_network=networks.node if networks else None,
             logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
             log_directory=platform.log_directory, node_root=platform.node_root, csi=self._csi,
-            release=client.release,
+            release=client.release, max_restart_period_s=config.max_container_restart_period_s,
         )  # fmt: skip
         self._manager = PodManager(
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict
@@ -319,7 +319,14 @@ class Agent:
         if (path := self._config.pod_manifest_path) is None:
             self._manager.static.set(())
         else:
-            source = StaticSource(self._env, path.absolute(), self._config.name, self._manager.static.set, self._warn)
+            source = StaticSource(
+                self._env,
+                path.absolute(),
+                self._config.name,
+                self._manager.static.set,
+                self._warn,
+                release=self._release,
+            )
             tasks['static pods'] = source.run
         return tasks
 

@@ -106,7 +106,7 @@ class _Images(ImageStore):
         super().__init__(env, root)
         self._programs = programs
 
-    def find(self, reference: str) -> Image:
+    def find(self, reference: str, *, stand_in: bool = True) -> Image:
         if not is_machine_program(reference):
             parse(reference)
         if problem := program_of(self._programs, reference).pull_error:

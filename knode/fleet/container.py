@@ -11,11 +11,12 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from kcore.env import Env
-from kcore.meta import quantity
 from kcore.meta.objects import Obj, annotations_of, get_path, status_of
 from kcore.meta.times import parse_time
-from knode.pods.model import SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop
-from knode.pods.plan import BACKOFF_BASE_S, BACKOFF_CAP_S
+from knode.pods.model import BACKOFF_CAP_S, SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop
+from knode.pods.plan import BACKOFF_BASE_S
+from knode.pods.restarts import RESTARTING
+from knode.pods.sizes import size_facts
 from knode.runtime import scripts
 from knode.runtime.driver import NS, ContainerSpec, Record
 from knode.runtime.facts import Facts
@@ -39,10 +40,14 @@ class Container:
         """These three times are wall seconds."""
         for known in status_of(pod).get(f'{WHERE[kind][:-1]}Statuses') or ():
             if known['name'] == spec['name']:
-                self._resume(known)
+                self._resume(pod['spec'], known)
 
     def records(self) -> tuple[Record, ...]:
         return (*self._previous, self._attempt.state.record) if self._attempt else ()
+
+    @property
+    def memory_bytes(self) -> int:
+        return int(self._attempt.setting('memory')) if self._attempt else 0
 
     def update(self, spec: Obj, annotations: Mapping[str, str]) -> None:
         """Take a new spec and script.
@@ -53,7 +58,6 @@ class Container:
         self._script = scripts.for_start(annotations, spec['name'], self._kind)
         if self._script != before and 'start-error' not in self._script and self._attempt:
             self._attempt.rescript(self._script)
-            self._enforce_memory_limit()
 
     def close(self) -> None:
         if self._attempt:
@@ -61,12 +65,12 @@ class Container:
 
     # --- actions
 
-    def start(self, action: Start, now: float) -> bool:
+    def start(self, action: Start, pod_spec: Obj, now: float) -> bool:
         """Start an attempt. Returns False while the script delays the start."""
         self._start_at = self._start_at or now + self._script.get('start-delay', 0.0)
         if now < self._start_at:
             return False
-        facts = self._facts(self._spec, action.backoff_s)
+        facts = self._facts(pod_spec, self._spec, action.backoff_s, action.round)
         record = Record(self._env.new_uid().replace('-', ''), self._spec['name'], action.attempt, facts=facts)
         self._begin(launched(record, self._script, int(now * NS)))
         return True
@@ -77,16 +81,20 @@ class Container:
         Repeated calls can only bring the end forward.
         """
         assert self._attempt is not None
-        if action.replaces:
-            self._note(replaced=True)
+        if facts := action.facts:
+            self._note(**facts)
         signal_at = since + min(self._sleep_s('preStop'), action.grace_s)
         self._signal_at = min(self._signal_at or signal_at, signal_at)
         if not action.held and now >= self._signal_at:
             self._attempt.stop(max(since + action.grace_s - now, SIGNAL_GRACE_S))
 
-    def resize(self) -> None:
-        self._note(resources=self._spec.get('resources') or {})
-        self._enforce_memory_limit()
+    def resize(self, pod_spec: Obj) -> None:
+        self._note(**size_facts(pod_spec, self._spec))
+
+    def kill_for_memory(self) -> None:
+        assert self._attempt is not None
+        self._note(reason='OOMKilled')
+        self._attempt.stop(0.0, kill=True)
 
     def _begin(self, record: Record) -> None:
         self._previous = self.records()[-1:]
@@ -94,29 +102,23 @@ class Container:
         self._passed_startup = 'startupProbe' not in self._spec
         self._attempt = Attempt(State(_NO_PROCESS, record, self._script), self._env.clock, self._changed)
         self._attempt.arm()
-        self._enforce_memory_limit()
-
-    def _enforce_memory_limit(self) -> None:
-        assert self._attempt is not None
-        used, limit = self._attempt.setting('memory'), get_path(self._spec, 'resources.limits.memory')
-        if used and limit and 0 < quantity.value(limit) < used and self._attempt.state.record.running:
-            self._note(reason='OOMKilled')
-            self._attempt.stop(0.0, kill=True)
 
     def _note(self, **facts: Any) -> None:
         assert self._attempt is not None
         self._attempt.annotate(facts)
 
-    def _facts(self, source: Obj, backoff_s: float) -> Facts:
-        """The facts of an attempt, built from the container's spec or status."""
+    def _facts(self, pod_spec: Obj, source: Obj, backoff_s: float, number: int) -> Facts:
+        """The facts of an attempt, built from the container's spec or status. number: its round."""
         image = source.get('image', '')
         image_id = f'sha256:{hashlib.sha256(image.encode()).hexdigest()}'
-        return Facts(image, image_id, self._kind, SANDBOX, backoff_s, source.get('resources') or {})
+        return Facts(image, image_id, self._kind, SANDBOX, backoff_s, round=number, **size_facts(pod_spec, source))
 
-    def _resume(self, known: Obj) -> None:
+    def _resume(self, pod_spec: Obj, known: Obj) -> None:
         """Restore the last two attempts from the status. The back-off is estimated from the number of restarts."""
         restarts = known.get('restartCount', 0)
-        facts = self._facts(known, min(BACKOFF_BASE_S * 2 ** min(restarts - 1, 10), BACKOFF_CAP_S) if restarts else 0.0)
+        backoff_s = min(BACKOFF_BASE_S * 2 ** min(restarts - 1, 10), BACKOFF_CAP_S) if restarts else 0.0
+        is_outdated = get_path(known, 'state.waiting.reason') == RESTARTING
+        facts = self._facts(pod_spec, known, backoff_s, -1 if is_outdated else 0)
         for path in ('lastState.terminated', 'state.terminated', 'state.running'):
             if state := get_path(known, path):
                 key = (state.get('containerID') or known.get('containerID', '')).rpartition('/')[2]

@@ -13,6 +13,7 @@ from kcore.meta.objects import Obj, annotations_of, is_pod_finished, status_of, 
 from kcore.meta.times import format_time, parse_time
 from knode.fleet.container import SANDBOX, Container
 from knode.node.addresses import AddressPool
+from knode.pods import sizes
 from knode.pods.deadline import EXCEEDED
 from knode.pods.model import (
     Action,
@@ -27,6 +28,7 @@ from knode.pods.model import (
     deletion_grace_s,
 )
 from knode.pods.plan import decide
+from knode.pods.restarts import with_round
 from knode.pods.status import TERMINAL, Place, status
 from knode.pods.statuses import Statuses
 
@@ -115,9 +117,16 @@ class Life:
             if not sum(self._perform(action, view) for action in decision.actions):
                 break
         self._report(view, done=decision.done)
+        self._enforce_memory_limits(view)
         times = (decision.wake_at, deadline, *(at for c in self._containers.values() for at in c.times()))
         if self._timer is None and (due := [at for at in times if at is not None and at > now]):
             self._wake(min(due) - now + 0.001)
+
+    def _enforce_memory_limits(self, view: View) -> None:
+        running = {r.name: r for r in view.running()}
+        used = {r.id: self._containers[name].memory_bytes for name, r in running.items()}
+        for record, _ in sizes.suspects(view.spec, running, used) if any(used.values()) else ():
+            self._containers[record.name].kill_for_memory()
 
     def _deadline(self) -> float | None:
         limit = self.pod['spec'].get('activeDeadlineSeconds')
@@ -128,11 +137,15 @@ class Life:
     def _view(self, now: float) -> View:
         records = {name: container.records() for name, container in self._containers.items()}
         running = {rs[-1].id: self._containers[name] for name, rs in records.items() if rs and rs[-1].running}
-        return View(
+        view = View(
             self.pod, records, now, self._sandbox, deletion_grace_s(self.pod), self._verdict,
             checks={key: container.checks(now) for key, container in running.items()},
             hooked=frozenset(key for key, container in running.items() if container.in_post_start(now)),
         )  # fmt: skip
+        if sizes.is_resizing(view):
+            used = {r.name: self._containers[r.name].memory_bytes for r in view.running()}
+            view = replace(view, resize_error=sizes.below_usage(sizes.lowered_limits(view.spec, view.running()), used))
+        return with_round(view)
 
     def _perform(self, action: Action, view: View) -> bool:
         """Carry out an action. Returns whether the view is now outdated."""
@@ -146,9 +159,11 @@ class Life:
                 site.addresses.release(uid_of(self.pod))
                 self._sandbox = ''
             case Start():
-                return self._containers[action.container['name']].start(action, view.now)
+                return self._containers[action.container['name']].start(action, view.spec, view.now)
             case Resize():
-                self._containers[action.record.name].resize()
+                if view.resize_error:
+                    return False
+                self._containers[action.record.name].resize(view.spec)
             case Stop():
                 if self._ending_at is None and (view.grace_s is not None or view.verdict is not None):
                     self._ending_at = view.now  # the containers of an ending pod share one grace period
@@ -157,7 +172,7 @@ class Life:
         return True
 
     def _place(self) -> Place:
-        return Place(self._address, self._site.host_ip, self._start_time, {}, self._reported)
+        return Place(self._address, self._site.host_ip, self._start_time, {}, self._reported, self._site.gates)
 
     def _report(self, view: View, *, done: bool) -> None:
         now = status(view, self._place())

@@ -7,6 +7,7 @@ from datetime import datetime
 from kcore.contracts import localvolumes
 from kcore.contracts.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
 from kcore.features.gates import Gates
+from kcore.meta.declared import WEBSOCKETS
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 from knode.fleet.config import FleetConfig
 from knode.node.status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
@@ -48,7 +49,8 @@ def status_patch(node: Obj, config: FleetConfig, gates: Gates, now: datetime) ->
 
 def _facts(status: Obj) -> set[tuple[str, ...]]:
     held = ((c['type'], c['status'], c.get('message', '')) for c in status.get('conditions') or ())
-    return {*held, *(status.get('allocatable') or {}).items(), *(status.get('nodeInfo') or {}).items()}
+    features = ('declaredFeatures', *(status.get('declaredFeatures') or ()))
+    return {*held, features, *(status.get('allocatable') or {}).items(), *(status.get('nodeInfo') or {}).items()}
 
 
 def _machine(name: str, config: FleetConfig) -> Machine:
@@ -72,6 +74,10 @@ def _status(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     if state not in STATES:
         problem = f'the annotation {STATE} must be one of {", ".join(STATES)}, not {state[:63]!r}'
     status = node_status(_machine(name, config), address(node_number(name), 1), 0, gates)
+    if features := status.get('declaredFeatures'):
+        features[:] = (name for name in features if name != WEBSOCKETS)  # it serves no streams
+    elif 'declaredFeatures' in status_of(node):
+        status['declaredFeatures'] = None
     return status | {
         'allocatable': status['allocatable'] | extended(status_of(node).get('capacity')),
         'conditions': conditions({state}, problem, status_of(node).get('conditions') or [], now),

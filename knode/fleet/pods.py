@@ -41,7 +41,7 @@ class _Node:
     def _admit(self, life: Life) -> None:
         """Admit a pod or refuse it. A critical pod that does not fit is refused too: only the scheduler preempts."""
         others = (other.pod for other in self._lives.values() if other.holds_resources)
-        found = judge(life.pod, others, status_of(self.obj).get('allocatable') or {}, self.obj)
+        found = judge(life.pod, others, status_of(self.obj).get('allocatable') or {}, self.obj, self._site.gates)
         if verdict := found.verdict or next((shortage.verdict for shortage in found.shortages), None):
             life.refuse(verdict)
 

@@ -56,6 +56,8 @@ class Image:
     """Paths of the machine that are mounted read-only into its layers."""
     pages: tuple[str, bytes] | None = None
     """For the stand-in of a web server: the directory that it serves, and its `index.html`."""
+    logins: tuple[str, ...] = ()
+    """The `Login.marks` of which a pod needs one to use the image; empty if every pod may."""
 
 
 def _python(target: str) -> tuple[str, ...]:

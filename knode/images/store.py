@@ -135,7 +135,7 @@ class ImageStore:
         if self.registry is not None:
             await self.registry.close()
 
-    def find(self, reference: str) -> Image | None:
+    def find(self, reference: str, *, stand_in: bool = True) -> Image | None:
         """The image, if it is here; None if it has to be pulled first. Raises InvalidImageName and ImageError."""
         if catalogue.is_program(reference):
             return catalogue.program(reference)
@@ -144,14 +144,13 @@ class ImageStore:
         if self.registry is not None and (image := self.registry.find(parse(reference))):
             return image
         lost = self.registry is not None and self.registry.is_incomplete(parse(reference))
-        if self._sources[0] == 'catalogue' and not lost and (image := catalogue.stand_in(reference)):
+        if stand_in and self._sources[0] == 'catalogue' and not lost and (image := catalogue.stand_in(reference)):
             return image
         if 'registry' in self._sources:
             return None
-        raise ImageError(
-            f'image "{reference}" not found: this node asks no registry (--image-sources); use `kctl image load`, '
-            f'host:/path, py://module:function or one of {", ".join(sorted(NAMED))}'
-        )
+        others = f', host:/path, py://module:function or one of {", ".join(sorted(NAMED))}' if stand_in else ''
+        remedy = f'use `kctl image load`{others}'
+        raise ImageError(f'image "{reference}" not found: this node asks no registry (--image-sources); {remedy}')
 
     async def verify(self, reference: str) -> str:
         """Check the image's files before `find`; see `RegistryImages.verify`. Raises ImageError, OSError."""
@@ -162,11 +161,11 @@ class ImageStore:
         except InvalidImageName:  # `find` reports it
             return ''
 
-    def is_pulled(self, reference: str) -> bool:
+    def is_pulled(self, reference: str, *, stand_in: bool = True) -> bool:
         """Whether `imagePullPolicy: Always` contacts a registry for this name."""
         if 'registry' not in self._sources or catalogue.is_program(reference) or reference.startswith(SCHEME):
             return False
-        return self._sources[0] == 'registry' or catalogue.stand_in(reference) is None
+        return self._sources[0] == 'registry' or not stand_in or catalogue.stand_in(reference) is None
 
     def pull(
         self, reference: str, secrets: Secrets = Secrets(), *, stand_in: bool = True, capabilities: Capabilities = None

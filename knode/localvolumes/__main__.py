@@ -25,7 +25,7 @@ def call(name: str, *arguments: Any) -> Any:
     try:
         return getattr(operations, name)(*arguments)
     except OSError as e:
-        path = os.fsencode(e.filename or arguments[0]).decode(errors='replace')[:PATH_CHARS_SHOWN]
+        path = os.fsencode(e.filename or str(arguments[0])).decode(errors='replace')[:PATH_CHARS_SHOWN]
         return {'error': f'{path}: {e.strerror}'}
 
 

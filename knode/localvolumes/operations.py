@@ -10,6 +10,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import stat
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,6 +19,7 @@ from typing import Any
 from knode.images.layers.overlay import sync
 from knode.images.layers.tree import remove
 from knode.localvolumes import archive, quota, trees
+from knode.runtime.shim import kernel
 from knode.runtime.shim.contract import UNOWNED
 
 DATA, DRAFT = 'data', 'draft'
@@ -220,3 +222,19 @@ def _locked(home: str, how: int) -> Iterator[int]:
     with trees.opened(home) as fd:
         fcntl.flock(fd, how)
         yield fd
+
+
+def read_file(root: int, path: str, size: int) -> Status:
+    """The first bytes of a regular file, in hexadecimal. The directory `root` stands for `/` in its path and links."""
+    if (found := kernel.open_path(root, path, kernel.RESOLVE_IN_ROOT)) < 0:
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+    try:
+        if not stat.S_ISREG(os.fstat(found).st_mode):
+            raise OSError(errno.EINVAL, 'not a regular file', path)
+        fd = os.open(f'/proc/self/fd/{found}', os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)  # a lease would block it
+    finally:
+        os.close(found)
+    try:
+        return {'data': os.read(fd, size).hex()}
+    finally:
+        os.close(fd)

@@ -91,6 +91,9 @@ class NodeConfig(Config):
         'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."
     )
     pod_pids_limit: int = Field(0, ge=0, description='Maximum processes per pod; 0: no limit. Needs control groups.')
+    max_container_restart_period_s: float = Field(
+        300.0, ge=1, le=300, description='Longest back-off of a container that crashes; from Kubernetes 1.35 on.'
+    )
     heartbeat_s: float = Field(10.0, gt=0, description='Seconds between renewals of the node lease.')
     lease_duration_s: int = Field(40, ge=1, description='Duration of the node lease.')
     status_period_s: float = Field(300.0, gt=0, description='Interval between reports of an unchanged node status.')

@@ -47,6 +47,7 @@ CIDR_FILE = 'pod-cidr'
 """The file in the data directory with the node's podCIDR and a checksum. Releases up to 0.2.0 wrote bare text."""
 ESSENTIAL = (
     'capacity', 'allocatable', 'addresses', 'daemonEndpoints', 'nodeInfo', 'images', 'runtimeHandlers', 'features',
+    'declaredFeatures',
 )  # fmt: skip
 """The fields of a node's status that do not change by themselves."""
 SHUTTING_DOWN = 'node is shutting down'
@@ -220,6 +221,10 @@ class NodeKeeper:
         own = self._pool.node if self._pool.private else None
         status = node_status(self._machine, self.address, self.port, self._release.gates, own) | self._details()
         status['allocatable'] |= dict.fromkeys(extended(before.get('allocatable'))) | extended(before.get('capacity'))
+        if 'declaredFeatures' in before:  # None removes what a closed gate has left
+            status.setdefault('declaredFeatures', None)
+        if 'runningInUserNamespace' in (before.get('nodeInfo') or {}):
+            status['nodeInfo'].setdefault('runningInUserNamespace', self._machine.in_user_namespace)
         ready = self._pool.trouble and f'container runtime network not ready: {self._pool.trouble}'
         if self._closing:
             ready = SHUTTING_DOWN

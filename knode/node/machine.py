@@ -12,6 +12,7 @@ import psutil
 
 from kcore.env import Env
 from knode.node.config import NodeConfig
+from knode.node.linux import userns
 from knode.node.status import Machine
 
 _ARCHITECTURES = {'x86_64': 'amd64', 'aarch64': 'arm64', 'armv7l': 'arm'}
@@ -30,6 +31,7 @@ def describe(config: NodeConfig, env: Env) -> Machine:
         os_image=_os_image(env),
         operating_system=platform.system().lower(),
         architecture=architecture(),
+        in_user_namespace=not userns.has_all_ids() and (os.geteuid() == 0 or userns.in_use() is not None),
     )
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from kcore import __version__
 from kcore.features.gates import Gates
+from kcore.meta.declared import declared
 from kcore.meta.times import format_time
 
 RUNTIME_VERSION = f'process://{__version__}'
@@ -46,6 +47,8 @@ class Machine:
     os_image: str
     operating_system: str
     architecture: str
+    in_user_namespace: bool = False
+    """Whether the root of containers is only that of a user namespace."""
 
 
 def simulated_machine(name: str, cpu: str, memory: str, pods: int, boots: int = 0) -> Machine:
@@ -93,7 +96,7 @@ def node_status(machine: Machine, address: str, port: int, gates: Gates, own: st
     """
     addresses = {'InternalIP': address} if own is None else {'InternalIP': own, 'ExternalIP': address}
     addresses['Hostname'] = machine.hostname
-    return {
+    status: dict[str, Any] = {
         'capacity': resources(machine),
         'allocatable': resources(machine),
         'addresses': [{'type': kind, 'address': value} for kind, value in addresses.items() if value],
@@ -111,6 +114,11 @@ def node_status(machine: Machine, address: str, port: int, gates: Gates, own: st
             'systemUUID': machine.machine_id,
         },
     }
+    if gates.is_open('KubeletInUserNamespace'):
+        status['nodeInfo']['runningInUserNamespace'] = machine.in_user_namespace
+    if features := declared(gates):
+        status['declaredFeatures'] = features
+    return status
 
 
 def conditions(

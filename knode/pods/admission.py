@@ -11,6 +11,7 @@ import platform
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.selectors import LabelOp, Requirement
 from kcore.meta.tolerations import tolerated
@@ -66,10 +67,12 @@ class Judgement:
     """Why a critical pod has to wait until others have made room."""
 
 
-def judge(pod: Obj, others: Iterable[Obj], allocatable: Mapping[str, str], node: Obj | None) -> Judgement:
+def judge(
+    pod: Obj, others: Iterable[Obj], allocatable: Mapping[str, str], node: Obj | None, gates: Gates = DEFAULT
+) -> Judgement:
     """Decide whether the node admits a pod. others: the pods that hold resources here. node: None if not known yet."""
     others = list(others)
-    hopeless = forbidden_sysctl(pod) or _system(pod) or _groups(pod, node)
+    hopeless = forbidden_sysctl(pod, gates) or _system(pod) or _groups(pod, node)
     if hopeless is not None:
         return Judgement(hopeless)
     advertised = status_of(node or {}).get('allocatable') or {}

@@ -17,6 +17,7 @@ from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from knode.node.errors import ContainerConfigError
 from knode.pods.expand import expand, within
+from knode.pods.resources import limit
 
 _POINTER_BYTES = 8
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['(.*)'\]")
@@ -33,6 +34,13 @@ class Downward:
 
 
 @dataclass(frozen=True, slots=True)
+class EnvFile:
+    values: Mapping[str, str]
+    """The first value of each name, up to the first error."""
+    error: str = ''
+
+
+@dataclass(frozen=True, slots=True)
 class Sources:
     """The ConfigMaps and Secrets that a container's environment refers to, by name; None for a missing one."""
 
@@ -40,6 +48,8 @@ class Sources:
     secrets: Mapping[str, Obj | None] = field(default_factory=dict)
     services: Iterable[Obj] = ()
     """Services of the pod's namespace, and `kubernetes` of `default`."""
+    files: Mapping[tuple[str, str], EnvFile] = field(default_factory=dict)
+    """The files of `fileKeyRef`, by volume and path."""
 
 
 def references(container: Obj) -> tuple[set[str], set[str]]:
@@ -114,6 +124,8 @@ def _value_from(pod: Obj, container: Obj, value_from: Obj, facts: Downward, sour
         return field_value(pod, ref['fieldPath'], facts)
     if ref := value_from.get('resourceFieldRef'):
         return resource_value(pod, container, ref, facts)
+    if ref := value_from.get('fileKeyRef'):
+        return _from_file(ref, sources.files[ref['volumeName'], ref['path']])
     kind, shown = ('configmap', 'ConfigMap') if 'configMapKeyRef' in value_from else ('secret', 'Secret')
     ref = value_from.get('configMapKeyRef') or value_from.get('secretKeyRef')
     if ref is None:
@@ -130,6 +142,17 @@ def _value_from(pod: Obj, container: Obj, value_from: Obj, facts: Downward, sour
         where = f'{pod["metadata"]["namespace"]}/{ref["name"]}'
         raise ContainerConfigError(f"couldn't find key {ref['key']} in {shown} {where}")
     return _text(data[ref['key']], kind)
+
+
+def _from_file(ref: Obj, file: EnvFile) -> str | None:
+    """As in the kubelet, an empty value counts as missing, and `optional` does not excuse a missing file."""
+    where = f'file "{ref["path"]}" of volume "{ref["volumeName"]}"'
+    if file.error and ref['key'] not in file.values:
+        raise ContainerConfigError(f"couldn't parse env {where}: {file.error}")
+    value = file.values.get(ref['key']) or None
+    if value is None and not ref.get('optional'):
+        raise ContainerConfigError(f'environment variable key "{ref["key"]}" not found in {where}')
+    return value
 
 
 def field_value(pod: Obj, path: str, facts: Downward) -> str:
@@ -164,7 +187,7 @@ def _quoted(text: str) -> str:
 def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
     """The value of a resourceFieldRef: divided by its divisor and rounded up.
 
-    A missing limit is the node's allocatable.
+    A missing limit is the pod's, or else the node's allocatable.
 
     Raises ContainerConfigError when there is no such container.
     """
@@ -179,6 +202,8 @@ def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
     amount = (resources.get(kind) or {}).get(resource)
     if amount is None and kind == 'requests':
         amount = (resources.get('limits') or {}).get(resource)
+    if amount is None and kind == 'limits' and limit(pod['spec'], resource):
+        amount = pod['spec']['resources']['limits'][resource]
     if amount is None:
         amount = facts.allocatable.get(resource, '0') if kind == 'limits' else '0'
     divisor = quantity.parse(ref.get('divisor') or '1') or Decimal(1)

@@ -9,11 +9,10 @@ import asyncio
 import json
 from typing import Literal
 
-from kcore.env import Env
 from kcore.meta.objects import Obj
-from knode.network.netns.node import NodeNetwork
 from knode.node.errors import NodeError, ShimError
 from knode.pods.execute import capture
+from knode.pods.host import Host
 from knode.pods.probes.checks import http_get, port_number
 from knode.pods.probes.network import toward
 from knode.pods.state import PodState
@@ -27,9 +26,8 @@ class HookFailed(NodeError):
 
 
 async def run_hook(
-    env: Env, state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop'],
-    *, node: NodeNetwork | None = None,
-) -> None:  # fmt: skip
+    host: Host, state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop']
+) -> None:
     """Run a container's postStart or preStop hook. Raises HookFailed."""
     hook = (container.get('lifecycle') or {}).get(which) or {}
     if state.driver.capabilities.simulated and 'sleep' not in hook:
@@ -43,7 +41,12 @@ async def run_hook(
             get = hook['httpGet']
             port = port_number(container, get['port'])
             ok, text = await http_get(
-                toward(state, env, node), get, get.get('host') or state.address, port, HTTP_HOOK_TIMEOUT_S
+                toward(state, host.env, host.node_network),
+                get,
+                get.get('host') or state.address,
+                port,
+                HTTP_HOOK_TIMEOUT_S,
+                gates=host.gates,
             )
             if not ok:
                 raise HookFailed(f'HTTP lifecycle hook ({get.get("path") or ""}) {where} - error: {text}')

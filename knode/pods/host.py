@@ -27,6 +27,7 @@ from knode.pods.environment import Downward, Sources
 from knode.pods.isolation import Network
 from knode.pods.memory_volumes import Memory
 from knode.pods.metrics import KubeletMetrics
+from knode.pods.model import BACKOFF_CAP_S
 from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.watches import OnChange, Ref
 from knode.runtime.driver import RuntimeDriver
@@ -110,11 +111,16 @@ class Host:
     csi: CsiVolumes | None = None
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
     release: Release = field(default_factory=Release)
+    max_restart_period_s: float = BACKOFF_CAP_S
 
     @property
     def gates(self) -> Gates:
         """The cluster's gates. They change under a running agent when the cluster moves to another release."""
         return self.release.gates
+
+    @property
+    def backoff_cap_s(self) -> float:
+        return self.max_restart_period_s if self.gates.is_open('KubeletCrashLoopBackOffMax') else BACKOFF_CAP_S
 
     async def driver_for(self, pod: Obj) -> RuntimeDriver:
         """The driver that the pod's RuntimeClass names as its handler.

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Literal
 
 from kcore.contracts.programs import NETWORK, is_machine_program
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
 from knode.pods.model import Verdict, containers_of
@@ -19,6 +20,7 @@ SAFE_SYSCTLS = frozenset({
     'net.ipv4.tcp_keepalive_intvl', 'net.ipv4.tcp_keepalive_probes', 'net.ipv4.tcp_keepalive_time',
     'net.ipv4.tcp_rmem', 'net.ipv4.tcp_syncookies', 'net.ipv4.tcp_wmem',
 })  # fmt: skip
+LATER_SYSCTLS = frozenset({'net.ipv4.tcp_notsent_lowat', 'net.ipv4.tcp_slow_start_after_idle'})
 
 
 def _has_host_program(pod: Obj) -> bool:
@@ -51,10 +53,12 @@ def sysctls(pod: Obj) -> dict[str, str]:
     return {s['name'].replace('/', '.'): s.get('value', '') for s in listed}
 
 
-def forbidden_sysctl(pod: Obj) -> Verdict | None:
+def forbidden_sysctl(pod: Obj, gates: Gates) -> Verdict | None:
+    later = gates.is_open('tcp_slow_start_after_idle and tcp_notsent_lowat are safe')
     for name in sysctls(pod):
+        is_safe = name in SAFE_SYSCTLS or (later and name in LATER_SYSCTLS)
         field, word = ('hostNetwork', 'net') if name.startswith('net.') else ('hostIPC', 'ipc')
-        if name not in SAFE_SYSCTLS or pod['spec'].get(field):
-            why = f'not allowed with host {word} enabled' if name in SAFE_SYSCTLS else 'not allowlisted'
+        if not is_safe or pod['spec'].get(field):
+            why = f'not allowed with host {word} enabled' if is_safe else 'not allowlisted'
             return Verdict('SysctlForbidden', f'Pod was rejected: forbidden sysctl: "{name}" {why}')
     return None

@@ -70,9 +70,7 @@ class Lifecycle:
 
     async def _post_start(self, action: Start, record: Record) -> None:
         try:
-            await run_hook(
-                self._host.env, self._state, action.container, record, 'postStart', node=self._host.node_network
-            )
+            await run_hook(self._host, self._state, action.container, record, 'postStart')
         except HookFailed as e:
             log.info('hook failed', container=record.name, err=str(e))
             with contextlib.suppress(ShimError):  # it has just ended by itself
@@ -153,7 +151,7 @@ class Lifecycle:
         container, kind = found
         try:
             async with asyncio.timeout(max(0.0, deadline - self._now())):
-                await run_hook(self._host.env, self._state, container, record, 'preStop', node=self._host.node_network)
+                await run_hook(self._host, self._state, container, record, 'preStop')
         except TimeoutError:
             log.info('preStop hook ran out of grace', container=record.name)
         except HookFailed as e:

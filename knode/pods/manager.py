@@ -68,6 +68,7 @@ class PodManager:
         """Adopt the previous agent's pods, then follow the API. Cancelling leaves the pods running."""
         async with asyncio.TaskGroup() as group:
             self._group = group
+            self._host.release.on_change(self._wake_all)
             for checkpoint in await self._salvage.load():
                 self._host.addresses.adopt(checkpoint.uid, checkpoint.address)
                 self._old.append(self._begin(checkpoint))
@@ -84,6 +85,10 @@ class PodManager:
             await self._salvage.bury_all()
             await asyncio.Event().wait()
         raise AssertionError('workers never end the manager')
+
+    def _wake_all(self) -> None:
+        for worker in self._workers.values():
+            worker.wake()
 
     def _reclaim(self, pods: Iterable[Obj]) -> None:
         """Give the pods that were here their directories and addresses back, before any new pod is admitted."""
@@ -181,7 +186,7 @@ class PodManager:
     def _judge(self, pod: Obj) -> Judgement:
         if (verdict := SHUT if self._closing else self._refusal(pod)) is not None:
             return Judgement(verdict)
-        return judge(pod, self._holders(), self._host.allocatable, self._host.node())
+        return judge(pod, self._holders(), self._host.allocatable, self._host.node(), self._host.gates)
 
     def _holders(self, but: PodState | None = None) -> list[Obj]:
         """The pods that hold resources of the node."""
@@ -201,7 +206,8 @@ class PodManager:
 
     def _resize_others(self) -> None:
         """Grant the resizes that were waiting for resources to become free."""
-        for worker in [w for w in self._workers.values() if w.resizer.pending is not None]:
+        waiting = (w for w in self._workers.values() if w.resizer.pending is not None)
+        for worker in sorted(waiting, key=lambda w: w.resizer.rank):
             self._resize(worker)
 
     def _take(self, pod: Obj, verdict: Verdict | None) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Any, Literal
 
 from kcore.meta.objects import Obj
 from knode.runtime.driver import Record
@@ -22,6 +22,7 @@ MINIMUM_GRACE_S = 1.0
 """The grace period of a container whose pod is deleted with grace 0 or by force."""
 SIGNAL_GRACE_S = 2.0
 """The least time between a container's stop signal and SIGKILL, however little of its grace period is left."""
+BACKOFF_CAP_S = 300.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,15 +94,18 @@ class View:
     """Why a requested resize was not granted."""
     resize_error: str = ''
     """Why a resize that was granted could not be carried out."""
+    resize_generation: int = 0
+    """The generation of the pod whose resize was granted last; 0 if that is not known."""
+    backoff_cap_s: float = BACKOFF_CAP_S
+    round: int = 0
+    """How often all containers were restarted; see `knode.pods.restarts`."""
+    paused_until: float | None = None
+    """Wall seconds at which this round may begin, while that is ahead."""
 
     @property
     def spec(self) -> Obj:
         spec: Obj = self.pod['spec']
         return spec
-
-    @property
-    def restart_policy(self) -> str:
-        return str(self.spec.get('restartPolicy') or 'Always')
 
     def latest(self, name: str) -> Record | None:
         records = self.records.get(name)
@@ -150,6 +154,7 @@ class Start:
     attempt: int
     backoff_s: float
     """The back-off to wait after this attempt ends, before the next one."""
+    round: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +168,14 @@ class Stop:
     """It is not yet the container's turn to stop: its preStop hook runs, but the signal waits."""
     replaces: bool = False
     """Another attempt follows, whatever the restart policy says."""
+    reason: str = ''
+    """The reason that the container's status gives for its end; empty: that of its exit code."""
+
+    @property
+    def facts(self) -> dict[str, Any]:
+        """The facts that the attempt's record has to get before the stop."""
+        wanted = {'replaced': self.replaces, 'reason': self.reason}
+        return {name: value for name, value in wanted.items() if value and not getattr(self.record.facts, name)}
 
 
 @dataclass(frozen=True, slots=True)

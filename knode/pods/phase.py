@@ -2,7 +2,7 @@
 
 | init containers | main containers | restartPolicy | phase |
 |---|---|---|---|
-| one failed for good | – | Never | Failed |
+| one failed for good | – | any | Failed |
 | not all done | – | any | Pending |
 | done | one was never started | any | Pending |
 | done | one runs, or was stopped to be replaced | any | Running |
@@ -13,12 +13,14 @@
 
 A pod that was condemned from outside is Failed once nothing of it runs any more, and no other pod has ended as long as
 one of its sidecars runs: until then its resources are in use.
-A sidecar that has started is done. Source: kubelet_pods.go getPhase.
+A container's own policy and rules come before the pod's policy. A pod whose containers are all restarted is Pending
+while an init container runs again. A sidecar that has started is done. Source: kubelet_pods.go getPhase.
 """
 
 from __future__ import annotations
 
 from knode.pods.model import View, containers_of
+from knode.pods.restarts import has_failed_init, restarts
 from knode.runtime.driver import Record
 
 
@@ -35,25 +37,17 @@ def _by_containers(view: View) -> str:
     inits = [(view.latest(c['name']), kind) for c, kind in containers_of(view.spec) if kind in {'init', 'sidecar'}]
     mains = [view.latest(c['name']) for c in view.spec['containers']]
     begun = any(r is not None for r in mains)
-    if view.restart_policy == 'Never' and any(r and r.finished_ns and r.exit_code for r, k in inits if k == 'init'):
+    if has_failed_init(view):
         return 'Failed'
     if not begun and not all(_done(view, r, kind) for r, kind in inits):
         return 'Pending'
-    if not all(r is not None for r in mains):
+    if not all(mains) or (view.round and any(r and r.running for r, kind in inits if kind == 'init')):
         return 'Pending'
-    ending = view.grace_s is not None
-    if any(r.running or (r.facts.replaced and not ending) for r in mains if r is not None):
+    records = [(c, r) for c, r in zip(view.spec['containers'], mains, strict=True) if r is not None]
+    ending = view.grace_s is not None  # a deleted pod is terminal whatever its restart policy
+    if any(r.running or (not ending and restarts(view, c, 'main', r)) for c, r in records):
         return 'Running'
-    if view.restart_policy == 'Always':
-        return _ended(mains) if ending else 'Running'
-    if all(r.exit_code == 0 for r in mains if r is not None):
-        return 'Succeeded'
-    return 'Failed' if view.restart_policy == 'Never' or ending else 'Running'
-
-
-def _ended(mains: list[Record | None]) -> str:
-    """A deleted pod whose containers have all ended is terminal, whatever its restart policy."""
-    return 'Succeeded' if all(r is not None and r.exit_code == 0 for r in mains) else 'Failed'
+    return 'Failed' if any(r.exit_code for _, r in records) else 'Succeeded'
 
 
 def _done(view: View, record: Record | None, kind: str) -> bool:

@@ -11,11 +11,24 @@ client-go util/flowcontrol/backoff.go.
 from __future__ import annotations
 
 from kcore.meta.objects import Obj
-from knode.pods.model import Action, CloseSandbox, Decision, Kind, OpenSandbox, Resize, Start, Stop, View, containers_of
+from knode.pods.model import (
+    BACKOFF_CAP_S,
+    Action,
+    CloseSandbox,
+    Decision,
+    Kind,
+    OpenSandbox,
+    Resize,
+    Start,
+    Stop,
+    View,
+    containers_of,
+)
+from knode.pods.restarts import RESTARTING, finished, is_outdated, is_restarting, restarts
+from knode.pods.sizes import is_resized, resized
 from knode.runtime.driver import Record
 
 BACKOFF_BASE_S = 10.0
-BACKOFF_CAP_S = 300.0
 BACKOFF_RESET_S = 600.0
 """A run that lasts this long resets the container's back-off."""
 EXIT_SHOWN_S = 1.0
@@ -25,6 +38,11 @@ EXIT_SHOWN_S = 1.0
 def decide(view: View) -> Decision:
     if view.grace_s is not None or view.verdict is not None or finished(view):
         return _end(view)
+    if is_restarting(view):
+        outdated = (r for r in view.running() if is_outdated(view, r))
+        return Decision(
+            tuple(Stop(r, 0.0, 'killing', prestop=False, reason=RESTARTING) for r in outdated), view.paused_until
+        )
     starts, wakes = _wanted(view)
     if starts and not view.sandbox:
         return Decision((OpenSandbox(),))
@@ -54,29 +72,6 @@ def _end(view: View) -> Decision:
     return Decision(done=view.grace_s is not None)
 
 
-def finished(view: View) -> bool:
-    """Whether the restart policy lets no container of the pod run again. Sidecars do not count."""
-    if view.restart_policy == 'Never':
-        for c, kind in containers_of(view.spec):
-            r = view.latest(c['name'])
-            if kind == 'init' and r is not None and r.finished_ns and r.exit_code:
-                return True
-    mains = [view.latest(c['name']) for c in view.spec['containers']]
-    return all(r is not None and r.finished_ns and not restarts(view, r, 'main') for r in mains)
-
-
-def restarts(view: View, record: Record, kind: Kind) -> bool:
-    """Whether a finished attempt is followed by another."""
-    if kind == 'ephemeral':
-        return False
-    if kind == 'sidecar' or record.facts.replaced:
-        return True
-    policy = view.restart_policy
-    if kind == 'init':
-        return record.exit_code != 0 and policy != 'Never'
-    return policy == 'Always' or (policy == 'OnFailure' and record.exit_code != 0)
-
-
 def resume_at(record: Record) -> float:
     """Wall seconds before which a finished container is not started again."""
     if record.ran_s >= BACKOFF_RESET_S:
@@ -89,14 +84,12 @@ def backs_off(record: Record, now: float) -> bool:
     return resume_at(record) > record.finished_s and now >= record.finished_s + EXIT_SHOWN_S
 
 
-def next_backoff(record: Record | None) -> float:
+def next_backoff(record: Record | None, cap_s: float = BACKOFF_CAP_S) -> float:
     """The back-off that follows when the attempt after `record` ends."""
     if record is None:
         return 0.0
-    before = record.facts.backoff_s
-    if before == 0.0 or record.ran_s >= BACKOFF_RESET_S:
-        return BACKOFF_BASE_S
-    return min(2 * before, BACKOFF_CAP_S)
+    before = 0.0 if record.ran_s >= BACKOFF_RESET_S else record.facts.backoff_s
+    return min(2 * before or BACKOFF_BASE_S, cap_s)
 
 
 def _wanted(view: View) -> tuple[list[Action], list[float]]:
@@ -113,14 +106,14 @@ def _wanted(view: View) -> tuple[list[Action], list[float]]:
         if kind == 'ephemeral':
             continue
         r = view.latest(c['name'])
-        stale = r is not None and r.facts.sandbox != view.sandbox
+        stale = r is not None and not _is_current(view, r)
         if kind == 'init':
             if not needed or (r is not None and r.finished_ns and not r.exit_code and not stale):
                 continue
             if r is None or not r.running:
                 _consider(view, c, kind, starts, wakes)
             break  # what follows waits for it
-        if r is not None and (r.running or (r.finished_ns and not restarts(view, r, kind))):
+        if r is not None and (r.running or (r.finished_ns and not restarts(view, c, kind, r))):
             if r.running and ((kind == 'sidecar' and not view.check(r).started) or r.id in view.hooked):
                 break
             continue
@@ -134,19 +127,23 @@ def _wanted(view: View) -> tuple[list[Action], list[float]]:
 
 
 def _needs_init(view: View) -> bool:
-    """Whether init containers have to run: they do until a main container has started in this sandbox."""
+    """Whether init containers have to run: they do until a main container has started in this sandbox and round."""
     mains = [view.latest(c['name']) for c in view.spec['containers']]
-    return not any(r is not None and r.facts.sandbox == view.sandbox for r in mains)
+    return not any(r is not None and _is_current(view, r) for r in mains)
+
+
+def _is_current(view: View, record: Record) -> bool:
+    return record.facts.sandbox == view.sandbox and not is_outdated(view, record)
 
 
 def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wakes: list[float]) -> None:
     name = container['name']
     r = view.latest(name)
-    if r is not None and resized(container, r):  # what it failed for may have been just that
+    if r is None or is_outdated(view, r) or resized(view.spec, container, r):  # it may have failed for its size
         due, backoff_s = 0.0, next_backoff(None)
     else:
-        due, backoff_s = resume_at(r) if r is not None else 0.0, next_backoff(r)
-    if due > view.now + BACKOFF_CAP_S + 1:  # the clock was ahead when it ended, or is behind now
+        due, backoff_s = resume_at(r), next_backoff(r, view.backoff_cap_s)
+    if due > view.now + view.backoff_cap_s + 1:  # the clock was ahead when it ended, or is behind now
         due = 0.0
     wait = view.waits.get(name)
     if wait is not None:
@@ -156,7 +153,7 @@ def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wake
         if r is not None and view.now < r.finished_s + EXIT_SHOWN_S:
             wakes.append(r.finished_s + EXIT_SHOWN_S)
         return
-    starts.append(Start(container, kind, r.attempt + 1 if r is not None else 0, backoff_s))
+    starts.append(Start(container, kind, r.attempt + 1 if r is not None else 0, backoff_s, view.round))
 
 
 def _unwell(view: View) -> list[Action]:
@@ -176,20 +173,13 @@ def _unwell(view: View) -> list[Action]:
         elif r.facts.image not in {'', c['image']}:
             text = f'Container {r.name} definition changed, will be restarted'
             stops.append(Stop(r, grace, text, replaces=True))
-        elif (changed := resized(c, r)) and changed & _needs_restart(c):
+        elif not is_resized(view.spec, c, r):
+            continue
+        elif resized(view.spec, c, r) & _needs_restart(c):
             stops.append(Stop(r, grace, f'Container {r.name} resize requires restart', replaces=True))
-        elif changed:
+        else:
             stops.append(Resize(r, c))
     return stops
-
-
-def resized(c: Obj, r: Record) -> set[str]:
-    """The names of the resources in which a running container differs from its current spec."""
-    given, wanted = r.facts.resources, c.get('resources') or {}
-    if given is None or given == wanted:
-        return set()
-    sides = [(given.get(side) or {}, wanted.get(side) or {}) for side in ('requests', 'limits')]
-    return {name for a, b in sides for name in a.keys() | b.keys() if a.get(name) != b.get(name)}
 
 
 def _needs_restart(c: Obj) -> set[str]:

@@ -1,20 +1,21 @@
-"""Image pulls of one pod: pull policies, events and back-off.
+"""Image pulls of one pod, for its containers and its `image` volumes: pull policies, events and back-off.
 
-A failed pull shows ErrImagePull first, then ImagePullBackOff until the next try. An image that is here is used without
-asking whether the pod might pull it, as in Kubernetes 1.33 (KubeletEnsureSecretPulledImages is off there).
-Source: pkg/kubelet/images/image_manager.go.
+A failed pull shows ErrImagePull first, then ImagePullBackOff until the next try. The image of a volume is resolved once
+for all containers. An image that was pulled with the Secret of a pod counts as missing for pods without that login.
+Source: pkg/kubelet/images/image_manager.go, KEP-2535, KEP-4639.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import structlog
 
 from kclient.errors import ClientError
 from kcore.backoff import Backoff
+from kcore.contracts.programs import is_machine_program
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
@@ -23,7 +24,8 @@ from knode.images.store import Pull, Secrets
 from knode.node.errors import ImageError, InvalidImageName, RegistryRefused
 from knode.pods.confinement import Confinement
 from knode.pods.host import Host
-from knode.pods.model import CREATING, WHERE, Start, Wait
+from knode.pods.model import CREATING, WHERE, Start, Wait, containers_of
+from knode.pods.state import PodState
 
 log = structlog.get_logger('knode.pulls')
 
@@ -35,49 +37,80 @@ FIRST_REPORT_S = 10.0
 """A long pull emits a progress event after this time, and again each time its duration has doubled."""
 ERR_IMAGE_PULL_S = 1.0
 """How long ErrImagePull is shown before ImagePullBackOff takes its place."""
+OWN_LOGINS = 'KubeletEnsureSecretPulledImages'
 
 Say = Callable[[str, str, str], None]
 
 
+class _Wish(NamedTuple):
+    """An image that the pod wants."""
+
+    user: str
+    """The name of the container, or `/` and the name of the volume."""
+    source: Obj
+    """The container's spec, or these fields of it for a volume: `image`, `imagePullPolicy`."""
+    say: Say
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return self.user, self.source['image']
+
+    @property
+    def is_volume(self) -> bool:
+        return self.user.startswith('/')
+
+
 class Pulls:
-    def __init__(self, host: Host, pulled: Callable[[str], None], confinement: Confinement) -> None:
-        """pulled: called with a container's name when its pull has ended."""
-        self._host, self._pulled, self._confinement = host, pulled, confinement
+    def __init__(self, host: Host, state: PodState, pulled: Callable[[str], None], confinement: Confinement) -> None:
+        """pulled: called with a container's name when a pull that it waits for has ended."""
+        self._host, self._state, self._pulled, self._confinement = host, state, pulled, confinement
         self._failed: dict[tuple[str, str], tuple[Backoff, float, str]] = {}
         """Failed pulls: the back-off, its end in wall seconds, and the error."""
         self._under_way: dict[tuple[str, str], Pull] = {}
         self._report_at: dict[tuple[str, str], float] = {}
         """The duration at which each pull emits its next progress event."""
+        self._of_volumes: dict[str, Image] = {}
         self.seconds = 0.0
         """Total duration of the pod's pulls."""
         self.resolved: dict[str, str] = {}
-        """The latest `Image.id` of each container."""
+        """The latest `Image.id` of each container and volume."""
 
-    def release(self, container: str | None = None) -> None:
-        """Stop waiting for the pulls of one container, or of all. A pull without waiters is cancelled."""
-        for key in [key for key in self._under_way if container in {None, key[0]}]:
+    def release(self, user: str | None = None) -> None:
+        """Stop waiting for the pulls of one container or volume, or of all. A pull without waiters is cancelled."""
+        for key in [key for key in self._under_way if user in {None, key[0]}]:
             self._under_way.pop(key).release()
             del self._report_at[key]
 
-    def image(self, pod: Obj, action: Start, now: float) -> Image | Wait:
-        """Return the container's image, or why the container has to wait. now: wall seconds."""
-        name, reference = action.container['name'], action.container['image']
+    async def images(self, action: Start) -> tuple[Image, dict[str, Image]] | Wait:
+        """The container's image and those of its volumes by name, or why the container has to wait."""
+        pod, c = self._state.pod, action.container
+        mounted = {m['name'] for m in c.get('volumeMounts') or ()}
+        volumes = {
+            v['name']: v['image'] for v in pod['spec'].get('volumes') or () if 'image' in v and v['name'] in mounted
+        }
+        for name in (name for name in volumes if name not in self._of_volumes):
+            source = {'image': volumes[name].get('reference', ''), 'imagePullPolicy': volumes[name].get('pullPolicy')}
+            if isinstance(found := await self._get(_Wish(f'/{name}', source, partial(self._host.emit, pod))), Wait):
+                return found
+            self._of_volumes[name] = found
+        say = partial(self._host.emit, pod, container=c['name'], where=WHERE[action.kind])
+        found = await self._get(_Wish(c['name'], c, say))
+        return found if isinstance(found, Wait) else (found, {name: self._of_volumes[name] for name in volumes})
 
-        def say(kind: str, reason: str, message: str) -> None:
-            self._host.emit(pod, kind, reason, message, container=name, where=WHERE[action.kind])
-
-        key, policy = (name, reference), action.container.get('imagePullPolicy')
+    async def _get(self, wish: _Wish) -> Image | Wait:
+        key, say, reference, policy = wish.key, wish.say, wish.source['image'], wish.source.get('imagePullPolicy')
+        if wish.is_volume and (damage := await self._host.images.verify(reference)):
+            say('Warning', 'ImageDamaged', damage)
+        now = self._host.env.clock.wall().timestamp()
         try:
             if (pull := self._under_way.get(key)) is not None:
                 return self._follow(key, pull, now, say)
-            self.release(name)  # the container's image may have been changed during a pull
-            if policy != 'Always' or not self._host.images.is_pulled(reference):
-                found = self._host.images.find(reference)
-                if found is not None:
-                    self._say_present(reference, found, policy, say)
-                    return self._use(key, found)
+            self.release(wish.user)  # the container's image may have been changed during a pull
+            if (found := await self._present(wish)) is not None:
+                self._say_present(reference, found, policy, say)
+                return self._use(key, found)
             if policy != 'Never':
-                return self._back_off(key, now, say) or self._start(pod, action.container, now, say)
+                return self._back_off(key, now, say) or self._start(wish, now)
         except InvalidImageName as e:
             say('Warning', 'InspectFailed', str(e))
             say('Warning', 'Failed', 'Error: InvalidImageName')
@@ -90,13 +123,33 @@ class Pulls:
         say('Warning', 'Failed', 'Error: ErrImageNeverPull')
         return Wait('ErrImageNeverPull', message, now + PULL_BASE_S)
 
+    async def _present(self, wish: _Wish) -> Image | None:
+        """The node's image, if the pod may use it without a pull. Raises ImageError."""
+        reference, store, stand_in = wish.source['image'], self._host.images, not wish.is_volume
+        if wish.is_volume and is_machine_program(reference):
+            raise InvalidImageName(f'"{reference}" is a program of the machine; a volume needs a container image')
+        if wish.source.get('imagePullPolicy') == 'Always' and store.is_pulled(reference, stand_in=stand_in):
+            return None
+        found = store.find(reference, stand_in=stand_in)
+        return found if found is not None and await self._may_use(found) else None
+
+    async def _may_use(self, image: Image) -> bool:
+        state = self._state
+        if not image.logins or not self._host.gates.is_open(OWN_LOGINS):
+            return True
+        attempts = state.driver.observe(state.handle) if state.handle else ()
+        if any(image.id in {r.facts.image_id, *r.facts.volume_images} for r in attempts):  # a restart needs no API
+            return True
+        return any(set(login.marks) & set(image.logins) for _, login in (await self._keyring(state.pod)).entries)
+
     def _say_present(self, reference: str, image: Image, policy: str | None, say: Say) -> None:
         """Emit the Pulled event for a local image. With policy Always, one without a registry is pulled in no time."""
         if policy == 'Always':
             self._host.metrics.image_pulled(0.0, image.size_bytes)
             say('Normal', 'Pulled', _pulled(reference, 0.0, 0.0, image))
         else:
-            say('Normal', 'Pulled', f'Container image "{reference}" already present on machine')
+            allowed = ' and can be accessed by the pod' if self._host.gates.is_open(OWN_LOGINS) else ''
+            say('Normal', 'Pulled', f'Container image "{reference}" already present on machine{allowed}')
 
     def _back_off(self, key: tuple[str, str], now: float, say: Say) -> Wait | None:
         _, until, why = self._failed.get(key, (None, 0.0, ''))
@@ -107,15 +160,23 @@ class Pulls:
         say('Warning', 'Failed', 'Error: ImagePullBackOff')
         return Wait('ImagePullBackOff', f'{message}: ErrImagePull: {why}', until)
 
-    def _start(self, pod: Obj, container: Obj, now: float, say: Say) -> Wait:
-        key, capabilities = (container['name'], container['image']), self._confinement.pull_rights(container)
-        say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
+    def _start(self, wish: _Wish, now: float) -> Wait:
+        pod, key, capabilities = self._state.pod, wish.key, self._confinement.pull_rights(wish.source)
+        wish.say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
         names = tuple(ref['name'] for ref in pod['spec'].get('imagePullSecrets') or () if ref.get('name'))
         secrets = Secrets(pod['metadata']['namespace'] if names else '', names, partial(self._keyring, pod))
-        pull = self._under_way[key] = self._host.images.pull(key[1], secrets, capabilities=capabilities)
-        pull.task.add_done_callback(lambda _: self._pulled(key[0]))
-        self._report_at[key] = FIRST_REPORT_S
+        pull = self._host.images.pull(key[1], secrets, stand_in=not wish.is_volume, capabilities=capabilities)
+        pull.task.add_done_callback(lambda _: self._wake(wish))
+        self._under_way[key], self._report_at[key] = pull, FIRST_REPORT_S
         return Wait(CREATING, '', now + FIRST_REPORT_S)
+
+    def _wake(self, wish: _Wish) -> None:
+        if not wish.is_volume:
+            self._pulled(wish.user)
+            return
+        for c, _ in containers_of(self._state.pod['spec']):
+            if any(m['name'] == wish.user[1:] for m in c.get('volumeMounts') or ()):
+                self._pulled(c['name'])
 
     def _follow(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Image | Wait:
         if not pull.task.done():
@@ -173,7 +234,7 @@ class Pulls:
 
     async def _keyring(self, pod: Obj) -> Keyring:
         found, _ = await self._secrets(pod)
-        return of_secrets(found)
+        return of_secrets(found, marked=self._host.gates.is_open(OWN_LOGINS))
 
     async def _secrets(self, pod: Obj) -> tuple[list[Mapping[str, Any]], list[str]]:
         """The existing pull secrets, and the names of the missing ones."""

@@ -67,7 +67,8 @@ class Reporter:
     def _place(self, view: View) -> Place:
         self._collect_messages(view)
         start_time = self._state.checkpoint.start_time or format_time(self._env.clock.wall())
-        return Place(self._state.address, self._host.host_ip, start_time, self._messages, self._state.reported)
+        host, state = self._host, self._state
+        return Place(state.address, host.host_ip, start_time, self._messages, state.reported, host.gates)
 
     def _collect_messages(self, view: View) -> None:
         containers = {c['name']: c for c, _ in containers_of(view.spec)}

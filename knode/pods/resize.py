@@ -1,42 +1,63 @@
 """In-place resizes: the spec has the desired resources, and the node enforces the allocated ones.
 
 What would not fit even on the empty node is Infeasible; what does not fit beside the other pods is Deferred, and
-judged again whenever one of them leaves or shrinks. Source: pkg/kubelet/kubelet.go handlePodResourcesResize and
-canResizePod, KEP-1287.
+judged again whenever one of them leaves or shrinks. Source: pkg/kubelet/allocation/allocation_manager.go,
+pkg/kubelet/events/resize.go, KEP-1287.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
+import orjson
 import structlog
 
 from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
+from knode.pods import sizes
 from knode.pods.admission import PREFIX, judge
-from knode.pods.model import Pending, Resize, containers_of
-from knode.pods.resources import amount, limits_of, requests
+from knode.pods.host import Host
+from knode.pods.model import Pending, Resize, View, containers_of
+from knode.pods.resources import COMPUTE, amount, limits_of, priority, qos_class, requests
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_mirror, is_static
+from knode.runtime.driver import Handle, Record
 
 log = structlog.get_logger('knode.resize')
+
+RETRY_S = 5.0
+"""Pause before a memory limit below the usage is tried again."""
 
 
 class Resizer:
     """Handles the in-place resizes of one pod."""
 
-    def __init__(self, state: PodState, pod_pids: int, wake: Callable[[], None]) -> None:
-        self._state, self._pod_pids, self._wake = state, pod_pids, wake
+    def __init__(self, host: Host, state: PodState, wake: Callable[[], None]) -> None:
+        self._host, self._state, self._wake = host, state, wake
         self.pending: Pending | None = None
         """Why the latest resize has not been granted."""
         self.error = ''
         """Why a granted resize could not be carried out."""
+        self.generation = 0
+        """The generation of the pod whose resize was granted last."""
+        self.retry_at: float | None = None
+        self._pending_since = 0.0
+        self._announced = ('', 0)
+        """The reason and generation of the last event about a pending resize."""
+        self._under_way = False
 
     @property
     def is_asked(self) -> bool:
         """Whether the pod keeps running and wants other resources than it was granted."""
         state = self._state
         return is_resized(state.wanted, state.pod) and state.holds_resources and not state.ending
+
+    @property
+    def rank(self) -> tuple[bool, int, bool, float]:
+        """The order of waiting resizes: those that request no more, then by priority, QoS class and waiting time."""
+        pod, asked = self._state.pod, requests(self._state.wanted)
+        grows = any(asked.get(name, 0) > requests(pod).get(name, 0) for name in COMPUTE)
+        return grows, -priority(pod), qos_class(pod['spec']) != 'Guaranteed', self._pending_since
 
     def update(self, pod: Obj) -> None:
         """Take the API's new version of the pod, except for its resources."""
@@ -47,34 +68,89 @@ class Resizer:
         self._wake()
 
     def grant(self) -> None:
-        self.pending = None
-        self.error = ''
+        self.pending, self.error, self._under_way = None, '', True
         self._state.take(self._state.wanted)
+        self.generation = generation_of(self._state.pod)
+        self._emit('Normal', 'Started', self._state.pod, self.generation)
         self._wake()
 
     def defer(self, pending: Pending) -> None:
         """Record why the resize is not granted. The pod keeps its resources."""
+        wanted = self._state.wanted
+        if self.pending is None:
+            self._pending_since = self._host.env.clock.monotonic()
+        if self._announced != (mark := (pending.reason, generation_of(wanted))):
+            self._announced = mark
+            self._emit('Warning', pending.reason, wanted, mark[1], pending.message)
         if pending != self.pending:
             self.pending = pending
             log.info('resize not granted', object=self._state.key, reason=pending.reason, why=pending.message)
             self._wake()
 
-    async def apply(self, action: Resize) -> None:
-        """Apply the granted limits to a running container. Raises ShimError, OSError."""
-        state, c = self._state, action.container
-        if state.handle is None:
+    async def apply(self, actions: Sequence[Resize]) -> None:
+        """Apply the granted limits to running containers, unless they use more memory. Raises ShimError, OSError."""
+        state, pod = self._state, self._state.pod
+        if (handle := state.handle) is None:
             return
-        try:
-            await state.driver.resize(state.handle, action.record.id, limits_of(state.pod, c, self._pod_pids))
-        except (ShimError, OSError) as e:
-            self.error = str(e)
-            raise
+        running = [r for r in state.driver.observe(handle) if r.running]
+        if lowered := sizes.lowered_limits(pod['spec'], running):
+            used = await self._host.env.disk.offload(self._usage, handle, running)
+            if problem := sizes.below_usage(lowered, used):
+                self._fail(problem)
+                self.retry_at = self._host.env.clock.wall().timestamp() + RETRY_S
+                return
+        for action in actions:
+            c = action.container
+            try:
+                await state.driver.resize(handle, action.record.id, limits_of(pod, c, self._host.pod_pids))
+            except (ShimError, OSError) as e:
+                self._fail(str(e))
+                raise
+            await state.annotate(action.record, sizes.size_facts(pod['spec'], c))
         self.error = ''
-        await state.annotate(action.record, {'resources': c.get('resources') or {}})
+
+    def settle(self, view: View) -> None:
+        """Announce the end of a granted resize."""
+        if self._under_way and not sizes.is_resizing(view):
+            self._under_way = False
+            self._emit('Normal', 'Completed', view.pod, self.generation)
+
+    def _usage(self, handle: Handle, running: Iterable[Record]) -> dict[str, int]:
+        """Bytes by container name, counted as by the kernel or the watchdog that enforces the limit. Blocks."""
+        driver = self._state.driver
+        by_kernel = driver.stats(handle) if 'memory' in driver.capabilities.controllers else {}
+        return {
+            r.name: by_kernel[r.id].rss_bytes
+            if r.facts.cgroups and r.id in by_kernel
+            else driver.memory_bytes(handle, r.id)
+            for r in running
+        }
+
+    def _fail(self, problem: str) -> None:
+        if not self.error:
+            self._emit('Warning', 'Error', self._state.pod, self.generation, problem)
+        self.error = problem
+
+    def _emit(self, level: str, step: str, pod: Obj, generation: int, error: str = '') -> None:
+        every_step = self._host.gates.is_open('each step of a resize is an event')
+        if not every_step and not (step == 'Completed' and self._host.gates.is_open('a completed resize is an event')):
+            return
+        summary: dict[str, object] = {
+            key: [{'name': c['name'], 'resources': c.get('resources') or {}} for c in pod['spec'][key]]
+            for key in sizes.LISTS
+            if pod['spec'].get(key)
+        }
+        summary |= ({'generation': generation} if every_step else {}) | ({'error': error} if error else {})
+        word = step if step in {'Deferred', 'Infeasible'} else step.lower()
+        self._host.emit(pod, level, f'Resize{step}', f'Pod resize {word}: {orjson.dumps(summary).decode()}')
+
+
+def generation_of(pod: Obj) -> int:
+    return int(pod['metadata'].get('generation', 0))
 
 
 def is_resized(wanted: Obj, granted: Obj) -> bool:
-    """Whether any container wants other resources than it was granted."""
+    """Whether the pod or any container wants other resources than it was granted."""
     given = _by_container(granted)
     return any(given.get(name, resources) != resources for name, resources in _by_container(wanted).items())
 
@@ -84,16 +160,19 @@ def held(wanted: Obj, granted: Obj) -> Obj:
     if not is_resized(wanted, granted):
         return wanted
     given = _by_container(granted)
-    spec = dict(wanted['spec'])
-    for part in ('initContainers', 'containers'):
+    spec = {key: value for key, value in wanted['spec'].items() if key != 'resources'}
+    if given['']:
+        spec['resources'] = given['']
+    for part in sizes.LISTS:
         if part in spec:
             spec[part] = [{**c, 'resources': given.get(c['name'], c.get('resources') or {})} for c in spec[part]]
     return {**wanted, 'spec': spec}
 
 
 def _by_container(pod: Obj) -> dict[str, Obj]:
-    """The resources of each container by name. Ephemeral containers have none."""
-    return {c['name']: c.get('resources') or {} for c, kind in containers_of(pod['spec']) if kind != 'ephemeral'}
+    """The resources of each container by name, and of the pod under the empty name. Ephemeral containers have none."""
+    found = {c['name']: c.get('resources') or {} for c, kind in containers_of(pod['spec']) if kind != 'ephemeral'}
+    return found | {'': pod['spec'].get('resources') or {}}
 
 
 def objection(wanted: Obj, others: Iterable[Obj], allocatable: Mapping[str, str], node: Obj | None) -> Pending | None:

@@ -48,8 +48,10 @@ def limit(c: Obj, name: str) -> int:
 
 
 def memory_limit(spec: Obj) -> int:
-    """A pod's memory limit; 0 unless each of its containers has one."""
-    if not all(limit(c, 'memory') for c in (*spec['containers'], *(spec.get('initContainers') or ()))):
+    """A pod's memory limit; 0 unless the pod or each of its containers has one."""
+    if not limit(spec, 'memory') and not all(
+        limit(c, 'memory') for c in (*spec['containers'], *(spec.get('initContainers') or ()))
+    ):
         return 0
     return pod_total(spec, 'limits', in_integers, lambda c: {'memory': limit(c, 'memory')})['memory']
 
@@ -85,17 +87,27 @@ def oom_score(pod: Obj, c: Obj, capacity: Mapping[str, str], qos: str) -> int:
     if qos == 'BestEffort':
         return BEST_EFFORT_SCORE
     total = quantity.value(capacity.get('memory', '0')) or 1
-    score = _score(c, total)
+    share = _unclaimed_share(spec)
+    score = _score(c, share, total)
     if c.get('restartPolicy') == 'Always' and any(x['name'] == c['name'] for x in spec.get('initContainers') or ()):
         # A sidecar must not go before those it serves.
-        score = min(score, *(_score(m, total) for m in spec['containers']))
+        score = min(score, *(_score(m, share, total) for m in spec['containers']))
     if score < BEST_EFFORT_SCORE + GUARANTEED_SCORE:
         return BEST_EFFORT_SCORE + GUARANTEED_SCORE
     return score - 1 if score == BEST_EFFORT_SCORE else score
 
 
-def _score(c: Obj, total: int) -> int:
-    return 1000 - 1000 * _asked(c).get('memory', 0) // total
+def _score(c: Obj, share: int, total: int) -> int:
+    return 1000 - 1000 * (_asked(c).get('memory', 0) + share) // total
+
+
+def _unclaimed_share(spec: Obj) -> int:
+    """Each container's share of the memory that its pod requests beyond the containers' own requests."""
+    if not (whole := _asked(spec).get('memory')):
+        return 0
+    containers = {key: spec.get(key) or () for key in ('containers', 'initContainers')}
+    claimed = pod_total(containers, 'requests', in_integers, _asked).get('memory', 0)
+    return (whole - claimed) // sum(map(len, containers.values()))
 
 
 def limits_of(pod: Obj, c: Obj, pod_pids: int) -> Limits:
@@ -105,6 +117,8 @@ def limits_of(pod: Obj, c: Obj, pod_pids: int) -> Limits:
         cpu_request_milli=_asked(c).get('cpu', 0),
         memory_bytes=limit(c, 'memory') or limit(pod['spec'], 'memory'),
         pod_pids=pod_pids,
+        pod_cpu_milli=limit(pod['spec'], 'cpu'),
+        pod_memory_bytes=limit(pod['spec'], 'memory'),
     )
 
 

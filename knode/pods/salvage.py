@@ -13,6 +13,7 @@ from pathlib import Path
 import structlog
 
 from kcore.meta.objects import Obj, status_of, uid_of
+from kcore.meta.restarts import restart_policy
 from knode.node.errors import ShimError
 from knode.node.linux import host as machine
 from knode.pods.checkpoint import FILE, Checkpoint
@@ -87,7 +88,8 @@ class Salvage:
 
     async def _lacks_records(self, checkpoint: Checkpoint) -> bool:
         """Whether only the API can tell which of its containers must not run again."""
-        if checkpoint.handle is None or checkpoint.pod['spec'].get('restartPolicy', 'Always') == 'Always':
+        spec = checkpoint.pod['spec']
+        if checkpoint.handle is None or all(restart_policy(spec, c) == 'Always' for c in spec['containers']):
             return False
         directory = self._host.checkpoints.directory(checkpoint.uid)
         return checkpoint.handle.driver == 'process' and self._is_lost(directory) and not await self._shim(directory)

@@ -34,13 +34,13 @@ class Starter:
             self._confinement.check(action.container['image'])
             if damage := await self._host.images.verify(action.container['image']):
                 self._emit(action, 'Warning', 'ImageDamaged', damage)
-            found = self._pulls.image(state.pod, action, self._now())
+            found = await self._pulls.images(action)
             if isinstance(found, Wait):
                 state.waits[name] = found
                 return None
             if state.handle is None:
                 return None
-            container = Container(action.container, action.kind, self._confinement.image(found))
+            container = Container(action.container, action.kind, self._confinement.image(found[0]), found[1])
             spec, notes = await self._describe(action, container)
         except ClientError as e:
             self._wait(name, 'CreateContainerConfigError', f'cannot read configuration: {e}')
@@ -72,13 +72,14 @@ class Starter:
             log=str(state.paths.log(name, action.attempt)),
             tty=bool(action.container.get('tty')), stdin=bool(action.container.get('stdin')),
             staging=str(state.paths.root / 'staging' / name),
-            facts=Facts(kind=action.kind, sandbox=state.sandbox, backoff_s=action.backoff_s),
+            facts=Facts(kind=action.kind, sandbox=state.sandbox, backoff_s=action.backoff_s, round=action.round),
         )  # fmt: skip
         notes: list[Note] = []
         for step in self._steps:
             spec, more = await step(state, container, spec)
             notes += more
-        facts = replace(spec.facts, mounts=len(spec.mounts))
+        mounted = tuple(image.id for image in container.volume_images.values())
+        facts = replace(spec.facts, mounts=len(spec.mounts), volume_images=mounted)
         return replace(spec, env={**spec.env, MARK: spec.id}, facts=facts), notes
 
     def _refuse(self, action: Start, error: NodeError) -> None:
@@ -90,9 +91,10 @@ class Starter:
     def _announce(self, action: Start, record: Record) -> None:
         name = action.container['name']
         self._host.metrics.container_started(action.kind, '' if record.started_ns else 'RunContainerError')
-        self._emit(action, 'Normal', 'Created', f'Created container: {name}')
+        nameless = self._host.gates.is_open('events of a start do not name the container')
+        self._emit(action, 'Normal', 'Created', 'Container created' if nameless else f'Created container: {name}')
         if record.started_ns:
-            self._emit(action, 'Normal', 'Started', f'Started container {name}')
+            self._emit(action, 'Normal', 'Started', 'Container started' if nameless else f'Started container {name}')
         else:
             self._emit(action, 'Warning', 'Failed', f'Error: {record.message}')
 

@@ -7,12 +7,16 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, status_of
+from kcore.meta.restarts import can_restart_all, should_restart
 from kcore.meta.times import format_time
+from knode.pods import sizes
 from knode.pods.model import CREATING, Checks, Kind, View, Wait, containers_of
 from knode.pods.phase import phase
-from knode.pods.plan import EXIT_SHOWN_S, backs_off, resized, restarts
+from knode.pods.plan import EXIT_SHOWN_S, backs_off
 from knode.pods.resources import qos_class
+from knode.pods.restarts import RESTARTING, is_outdated, is_restarting, restarts
 from knode.runtime.driver import NS, Record
 
 RUNTIME = 'process'
@@ -37,6 +41,7 @@ class Place:
     """Termination messages by container id."""
     reported: Mapping[str, Any] | None = None
     """The status computed before this one; the API's copy may lag behind it."""
+    gates: Gates = DEFAULT
 
 
 def status(view: View, place: Place) -> dict[str, Any]:
@@ -60,9 +65,13 @@ def status(view: View, place: Place) -> dict[str, Any]:
     }
     if place.pod_ip:
         result |= {'podIP': place.pod_ip, 'podIPs': [{'ip': place.pod_ip}]}
+    if generation := _generation(view, place):
+        result['observedGeneration'] = generation
     if view.verdict is not None and view.verdict.refused:
         del result['containerStatuses']
         return result
+    if place.gates.is_open('InPlacePodLevelResourcesVerticalScaling'):
+        result |= sizes.pod_status(view)
     if lists['init']:
         result['initContainerStatuses'] = _still_completed(view, lists['init'], old)
     if lists['ephemeral']:
@@ -70,15 +79,22 @@ def status(view: View, place: Place) -> dict[str, Any]:
     return result
 
 
+def _generation(view: View, place: Place) -> int:
+    """The generation that the status reports as observed; 0 for none."""
+    return int(view.pod['metadata'].get('generation', 0)) if place.gates.is_open('PodObservedGenerationTracking') else 0
+
+
 def _still_completed(view: View, statuses: list[dict[str, Any]], old: Obj) -> list[dict[str, Any]]:
     """Keep init containers shown as completed while they run again in a new sandbox.
 
-    The API accepts another state only under the restart policy Always. Source: pkg/apis/core/validation,
-    ValidateInitContainerStateTransition.
+    The API accepts another state only under the restart policy Always, or if all containers can be restarted.
+    Source: pkg/apis/core/validation, ValidateInitContainerStateTransition.
     """
-    if view.restart_policy == 'Always':
+    if can_restart_all(view.spec):
         return statuses
-    inits = {c['name'] for c, kind in containers_of(view.spec) if kind == 'init'}
+    inits = {
+        c['name'] for c, kind in containers_of(view.spec) if kind == 'init' and not should_restart(view.spec, c, 0)
+    }
     done = {s['name']: s for s in old.get('initContainerStatuses') or () if s['name'] in inits and s.get('ready')}
     return [s if 'terminated' in s['state'] else done.get(s['name'], s) for s in statuses]
 
@@ -132,7 +148,7 @@ def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
     if mounts := c.get('volumeMounts'):
         result['volumeMounts'] = [_mount(m, latest) for m in mounts]
     if latest is not None and kind != 'ephemeral':
-        given = latest.facts.resources
+        given = None if kind == 'init' and not running else latest.facts.resources
         result['resources'] = (c.get('resources') or {}) if given is None else given
         if requests := (c.get('resources') or {}).get('requests'):
             result['allocatedResources'] = requests
@@ -167,8 +183,10 @@ def _states(
         return {'running': {'startedAt': _time(latest.started_ns)}}, last
     ended = {'terminated': _terminated(place, latest)}
     ending = view.grace_s is not None or view.verdict is not None
-    if ending or not restarts(view, latest, kind):
+    if ending or not restarts(view, c, kind, latest):
         return ended, last
+    if is_outdated(view, latest):
+        return {'waiting': {'reason': RESTARTING, 'message': 'All containers of the pod are restarted in place'}}, ended
     if backs_off(latest, view.now):
         return {'waiting': {'reason': 'CrashLoopBackOff', 'message': backoff_message(view.pod, latest)}}, ended
     if latest.reason == 'StartError':
@@ -227,6 +245,7 @@ OWN_CONDITIONS = (
     'DisruptionTarget',
     'PodResizePending',
     'PodResizeInProgress',
+    'AllContainersRestarting',
 )
 """For these conditions the last reported value is used. The API's lagging copy and it would alternate for ever."""
 RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
@@ -249,13 +268,18 @@ def _conditions(
         text = view.verdict.disruption_message or view.verdict.message
         found['DisruptionTarget'] = (True, view.verdict.disruption, text)
     found |= _resizes(view)
-    result = []
+    if can_restart_all(view.spec):
+        found['AllContainersRestarting'] = _restarting(view, now_phase)
+    result, generation = [], _generation(view, place)
     for kind, (good, reason, message) in found.items():
         value = 'True' if good else 'False'
         before = previous.pop(kind, None)
         same = before is not None and before.get('status') == value
         condition: dict[str, Any] = {'type': kind, 'status': value, 'lastProbeTime': None}
         condition['lastTransitionTime'] = before['lastTransitionTime'] if same and before else stamp
+        if generation:
+            granted = view.resize_generation if kind == 'PodResizeInProgress' else 0
+            condition['observedGeneration'] = granted or generation
         # None takes what the API has: a condition that holds again must not keep the reason for which it did not.
         result.append(condition | {'reason': reason or None, 'message': message or None})
     return result + [c for kind, c in previous.items() if kind not in RESIZES]
@@ -266,13 +290,17 @@ def _resizes(view: View) -> dict[str, tuple[bool, str, str]]:
     found: dict[str, tuple[bool, str, str]] = {}
     if view.pending is not None:
         found['PodResizePending'] = (True, view.pending.reason, view.pending.message)
-    under_way = (
-        resized(c, r) for c, k in containers_of(view.spec)
-        if k != 'ephemeral' and (r := view.latest(c['name'])) is not None and r.running
-    )  # fmt: skip
-    if any(under_way):
+    if sizes.is_resizing(view):
         found['PodResizeInProgress'] = (True, 'Error' if view.resize_error else '', view.resize_error)
     return found
+
+
+def _restarting(view: View, now_phase: str) -> tuple[bool, str, str]:
+    if now_phase in TERMINAL:
+        return False, 'PodCompleted' if now_phase == 'Succeeded' else 'PodFailed', ''
+    if is_restarting(view) and view.grace_s is None and view.verdict is None:
+        return True, 'RestartAllContainersStarted', 'container exited with restart policy rule'
+    return False, '', ''
 
 
 def obsolete(pod: Obj, now: Mapping[str, Any]) -> list[str]:

@@ -19,6 +19,7 @@ from kcore.meta.objects import Obj, key_of
 from knode.node.errors import ShimError
 from knode.pods.model import containers_of
 from knode.pods.resources import limit
+from knode.pods.sizes import suspects
 from knode.pods.state import PodState
 from knode.runtime.driver import Handle, Record, RuntimeDriver, Stats
 
@@ -26,25 +27,6 @@ log = structlog.get_logger('knode.watchdog')
 
 PERIOD_S = 1.0
 OOM_KILLED = 'OOMKilled'
-
-
-def suspects(pod: Obj, running: Mapping[str, Record], used: Mapping[str, int]) -> list[tuple[Record, int]]:
-    """Containers that seem to exceed a memory limit, with that limit. For a pod's limit, it is the largest one.
-
-    running:  by container name.
-    used:     bytes by container id.
-    """
-    found = []
-    for c, _ in containers_of(pod['spec']):
-        most, record = limit(c, 'memory'), running.get(c['name'])
-        if most and record is not None and used.get(record.id, 0) > most:
-            found.append((record, most))
-    whole = limit(pod['spec'], 'memory')
-    total = sum(used.get(r.id, 0) for r in running.values())
-    if not found and whole and total > whole:
-        largest = max(running.values(), key=lambda r: used.get(r.id, 0))
-        found.append((largest, whole - total + used.get(largest.id, 0)))
-    return found
 
 
 def is_limited(pod: Obj) -> bool:
@@ -95,7 +77,7 @@ def _over(watched: Iterable[_Watched]) -> list[tuple[_Watched, Record, int, int]
     found = []
     for w in watched:
         stats: Mapping[str, Stats] = w.driver.stats(w.handle)
-        for record, most in suspects(w.pod, w.running, {i: s.rss_bytes for i, s in stats.items()}):
+        for record, most in suspects(w.pod['spec'], w.running, {i: s.rss_bytes for i, s in stats.items()}):
             used = w.driver.memory_bytes(w.handle, record.id)
             if used > most:
                 found.append((w, record, used, most))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 import structlog
@@ -27,11 +27,12 @@ from knode.pods.lifecycle import Lifecycle
 from knode.pods.logs import collect_log, finish_logs, remove_logs
 from knode.pods.model import Action, CloseSandbox, Decision, OpenSandbox, Resize, Start, Stop, Verdict, View
 from knode.pods.paths import Paths
-from knode.pods.plan import decide, finished
+from knode.pods.plan import decide
 from knode.pods.probes.manager import Prober
 from knode.pods.pulls import Pulls
 from knode.pods.reporter import Reporter
 from knode.pods.resize import Resizer
+from knode.pods.restarts import finished, with_round
 from knode.pods.sandbox import Sandboxes
 from knode.pods.start import Starter
 from knode.pods.state import PodState
@@ -54,13 +55,13 @@ class PodWorker:
         self._backoff = Backoff(0.2, 10.0, self._env.rng)
         self._seen_at = self._env.clock.monotonic()
         self._confinement = Confinement(host, state)
-        self._pulls = Pulls(host, self._pulled, self._confinement)
+        self._pulls = Pulls(host, state, self._pulled, self._confinement)
         self._volumes = Volumes(host, state)
         self._sandboxes = Sandboxes(host, state, self._volumes, self._pulls, self.wake)
         self._starter = Starter(host, state, self._pulls, self._confinement)
         self._lifecycle = Lifecycle(host, state, self.wake)
         self._prober = Prober(host, state, self.wake)
-        self.resizer = Resizer(state, host.pod_pids, self.wake)
+        self.resizer = Resizer(host, state, self.wake)
         self.reporter = Reporter(host, state, freed)
         self.gone = False
         """Nothing of the pod is left on this node."""
@@ -187,6 +188,7 @@ class PodWorker:
         self.reporter.report(view, done=decision.done)
         self._prober.adjust(view)
         self._lifecycle.adjust(view)
+        self.resizer.settle(view)
         self._notify()
         if decision.done:
             await finish_logs(self._host, self.state.paths.root)
@@ -226,7 +228,12 @@ class PodWorker:
             alive = await state.driver.recover(state.handle, self.wake)
             log.warning('pod sandbox fell silent', alive=alive)
 
-    async def _perform(self, actions: Iterable[Action]) -> None:
+    async def _perform(self, actions: Sequence[Action]) -> None:
+        self.resizer.retry_at = None
+        if resizes := [action for action in actions if isinstance(action, Resize)]:
+            await self.resizer.apply(resizes)
+            if self.resizer.retry_at is None:
+                self._volumes.stale.set()  # downward API volumes show resources
         for action in actions:
             match action:
                 case OpenSandbox():
@@ -241,14 +248,12 @@ class PodWorker:
                         self._lifecycle.started(action, record)
                     self.wake()
                 case Stop():
-                    if action.replaces and not action.record.facts.replaced:
-                        await self.state.annotate(action.record, {'replaced': True})
+                    if facts := action.facts:
+                        await self.state.annotate(action.record, facts)
                     self._lifecycle.stop(action)
-                case Resize():
-                    await self.resizer.apply(action)
 
     async def _pause(self, wake_at: float | None) -> None:
-        due = [t for t in (wake_at, deadline(self.state)) if t is not None]
+        due = [t for t in (wake_at, deadline(self.state), self.resizer.retry_at) if t is not None]
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(max(0.0, min(due) - self._now()) + 0.001 if due else None):
                 await self._wake.wait()
@@ -293,8 +298,9 @@ class PodWorker:
                 state.waits.pop(name, None)
                 if attempts[-1].facts.post_start_error:
                     unstarted.add(attempts[-1].id)
-        return View(
+        view = View(
             state.pod, records, self._now(), state.sandbox, state.grace_s, state.checkpoint.verdict,
             dict(state.waits), self._prober.checks() | self._lifecycle.checks(), frozenset(unstarted),
-            self.resizer.pending, self.resizer.error,
+            self.resizer.pending, self.resizer.error, self.resizer.generation, self._host.backoff_cap_s,
         )  # fmt: skip
+        return with_round(view)

@@ -27,5 +27,6 @@ class Workers(dict[str, PodWorker]):
         return next((w for w in found if not w.state.removed), found[0] if found else None)
 
     def images_in_use(self) -> set[str]:
-        """Ids of the images of all containers, also of those that have ended."""
-        return {r.facts.image_id for s in self.states() for attempts in s.records().values() for r in attempts}
+        """Ids of the images that all containers run or mount, also those that have ended."""
+        facts = (r.facts for s in self.states() for attempts in s.records().values() for r in attempts)
+        return {image for f in facts for image in (f.image_id, *f.volume_images)}

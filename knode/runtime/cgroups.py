@@ -30,6 +30,7 @@ CPU_PERIOD_US = 100_000
 CPU_QUOTA_US_MIN = 1_000
 CPU_SHARES_MIN, CPU_SHARES_MAX = 2, 262_144
 PROCS, HANDED_DOWN = 'cgroup.procs', 'cgroup.subtree_control'
+MEMORY_LIMIT = {True: 'memory.max', False: 'memory.limit_in_bytes'}
 NO_SWAP = {True: 'memory.swap.max', False: 'memory.swappiness'}
 """The file that turns swap off, by `unified`. At 0, a container over its limit is killed (the kubelet's NoSwap)."""
 
@@ -219,11 +220,26 @@ class Cgroups:
 
     def limit(self, entries: Sequence[str], limits: Limits) -> None:
         """Set the limits for which a container's groups have a controller. Raises OSError."""
+        self._limit_pod([f'{Path(entry).parent.parent}/{PROCS}' for entry in entries], limits)
         wanted = files(limits, unified=self._unified)
         for values in (*wanted.values(), {NO_SWAP[self._unified]: '0'}):
             for name, value in values.items():
                 if path := _find(entries, name):
                     _write(path, value)
+
+    def _limit_pod(self, entries: Sequence[str], limits: Limits) -> None:
+        if limits.pod_memory_bytes and (path := _find(entries, MEMORY_LIMIT[self._unified])):
+            _write(path, str(limits.pod_memory_bytes))
+        if not limits.pod_cpu_milli:
+            return
+        quota = quota_us(limits.pod_cpu_milli)
+        if path := _find(entries, 'cpu.max'):
+            _write(path, f'{quota} {CPU_PERIOD_US}')
+        elif path := _find(entries, 'cpu.cfs_quota_us'):
+            for group in _groups(path.parent):  # version 1 refuses a quota below that of a child
+                if int(_read(group / path.name)) > quota:
+                    _write(group / path.name, str(quota))
+            _write(path, str(quota))
 
     def stats(self, entries: Sequence[str]) -> Stats | None:
         """A container's usage; None unless its groups count CPU time, memory and processes."""

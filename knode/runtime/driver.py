@@ -128,6 +128,8 @@ class Mount:
     """The directory that stands for `/` while `source` is resolved; empty for the machine's root."""
     propagation: str = ''
     """`HostToContainer` or `Bidirectional`; empty: later mounts pass in neither direction."""
+    layers: Sequence[str] = ()
+    """The layers of an image, topmost first, to mount in place of `source`, which is then an empty directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +141,9 @@ class Limits:
     memory_bytes: int = 0
     pids: int = 0
     pod_pids: int = 0
-    """Most processes of the whole pod."""
+    pod_cpu_milli: int = 0
+    pod_memory_bytes: int = 0
+    """These three limit the pod's containers together."""
 
 
 @dataclass(frozen=True, slots=True)

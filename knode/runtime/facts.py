@@ -23,6 +23,12 @@ class Facts:
     """Pause between the end of this attempt and the next one."""
     resources: Mapping[str, Any] | None = None
     """What the container was started with or last resized to; None: unknown."""
+    pod_resources: Mapping[str, Any] | None = None
+    """The resources of the pod as a whole at that time, if it had any."""
+    round: int = 0
+    """How often all containers of the pod were restarted before this attempt."""
+    volume_images: Sequence[str] = ()
+    """The ids of the images that it mounts."""
 
     user: Mapping[str, Any] | None = None
     """The user and group ids of the container's first process, as the pod's status shows them."""

@@ -100,6 +100,7 @@ def configz(config: NodeConfig) -> Obj:
         'tlsCertFile': str(config.tls_cert or ''), 'tlsPrivateKeyFile': str(config.tls_key or ''),
         'authentication': {'x509': {'clientCAFile': str(config.client_ca or '')}},
         'maxPods': config.pods,
+        'crashLoopBackOff': {'maxContainerRestartPeriod': f'{config.max_container_restart_period_s:g}s'},
         'nodeStatusUpdateFrequency': f'{config.heartbeat_s:g}s',
         'nodeStatusReportFrequency': f'{config.status_period_s:g}s',
         'nodeLeaseDurationSeconds': config.lease_duration_s,

@@ -72,6 +72,12 @@ async def test_a_registered_driver_is_listed_and_serves_an_inline_volume_while_i
     assert json.loads(context['csi.storage.k8s.io/serviceAccount.tokens'])['vault']['token'].startswith('eyJ')
     assert await soon(lambda: driver.requests('NodeUnpublishVolume')) == [{1: publish[1], 2: publish[4]}]
     assert not driver.requests('NodeStageVolume')
+
+    await pods.client.patch(CSIDRIVERS, driver.name, {'spec': {'serviceAccountTokenInSecrets': True}})
+    assert await pods.script('true', 'q', nodeName=NODE, **more) == []
+    publish = driver.requests('NodePublishVolume')[-1]
+    assert ['csi.storage.k8s.io/serviceAccount.tokens' in as_map(publish[n]) for n in (7, 8)] == [True, False]
+    await soon(lambda: driver.requests('NodeUnpublishVolume')[1:])
     driver.stop()
     await soon(lambda: listed(pods), lambda entries: not entries)
 

@@ -48,6 +48,26 @@ async def test_a_container_reads_its_limits_its_usage_and_a_resize(pods):
     assert used < 32 << 20
 
 
+async def test_a_container_reads_the_limits_of_its_pod_and_their_resize(pods):
+    init = {'name': 'i', 'image': pods.registry.image('shell'), 'command': ['true']}
+    await pods.idle(initContainers=[init], **limited('256Mi', '1'))
+    assert pods.sh('p', f'{READ} limits') == f'{256 << 20} 100000'
+    change = {'spec': {'resources': dict.fromkeys(('limits', 'requests'), RESIZED)}}
+    await pods.client.patch(PODS, 'p', change, pods.namespace, kind='strategic', subresource='resize')
+    await pods.until('p', lambda p: p['status']['resources'].get('limits') == RESIZED)
+    assert pods.sh('p', f'{READ} limits') == f'{128 << 20} 50000'
+
+
+@pytest.mark.needs('root', 'cgroups')
+async def test_the_kernel_limits_the_memory_of_a_pods_containers_together(pods):
+    hold = {
+        'image': pods.registry.image('shell'),
+        'command': ['sh', '-c', 'mkfifo /f; exec dd if=/dev/zero bs=40M 1<>/f'],
+    }
+    await pods.create('p', containers=[{'name': name, **hold} for name in 'ab'], **limited('64Mi', '1'))
+    await pods.until('p', lambda p: 'OOMKilled' in str(p['status']))
+
+
 async def test_a_container_on_the_machines_network_reads_its_limits_and_cannot_change_them(pods):
     change = 'for f in memory.max memory.limit_in_bytes; do echo 1 >$(group memory)/$f; done 2>&-'
     script = f'{READ} {change}; limits; ls -d /sys/class/net/lo'

@@ -11,6 +11,7 @@ from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, SECRETS
 from tests.conformance.pods import ended, open_world
 from tests.containers import test_users
 from tests.containers.conftest import ORDINARY, Pods
+from tests.containers.test_image_volumes import env_files_work, image_volume
 from tests.containers.test_isolation import secured
 from tests.e2e.conftest import new_cluster  # noqa: F401 — fixture
 from tests.hush import hushed
@@ -59,6 +60,8 @@ async def own_users_work(pods):
     }  # fmt: skip
     extents = [line.split() for line in pods.sh('own', 'cat /proc/1/uid_map').splitlines()]
     assert sum(int(count) for *_, count in extents) == 65536
+    shifted = mounted({}, v={'image': image_volume(pods)[0]['image']})
+    assert (await pods.script('ls -n /v/owned', 'image', hostUsers=False, **shifted))[0].split()[2] == '101'
     node = (await pods.running('own'))['spec']['nodeName']
     found = await pods.script('ls -n /claim/f', 'plain', nodeName=node, **mounted({}, claim=claim))
     assert found[0].split()[2] == '7'
@@ -121,6 +124,7 @@ async def test_a_cluster_keeps_its_kind_of_ids_until_asked_and_its_data_in_both_
         refusal = ended(await pods.phase('large', 'Failed'))['message']
         assert 'user 100000 is outside the range of ids that the container has, 0 to 65536' in refusal
         await test_users.test_a_file_gives_its_capabilities_without_privilege_escalation(pods)
+        await env_files_work(pods, {'runAsUser': 5})
         await own_users_work(pods)
         await pods.delete('own')
 

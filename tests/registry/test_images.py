@@ -22,7 +22,7 @@ from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
 from knode.images.registry.installer import Progress
-from knode.images.registry.keyring import Keyring
+from knode.images.registry.keyring import Keyring, Login
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError
 from knode.pods.metrics import KubeletMetrics
@@ -270,3 +270,20 @@ def test_a_file_system_without_extended_attributes_is_refused_and_temporary_clus
     chosen, probed = subprocess.check_output(argv, cwd=Path(__file__).parents[2], text=True).splitlines()
     assert chosen == f'{tmp_path} []'
     assert json.loads(probed) == {'refused': 'its file system has no extended attributes'}
+
+
+async def test_an_image_is_private_until_a_pull_needs_no_login_of_a_pod(open_images, served):
+    served.content.image('app', '1', [[Entry('a')]])
+    served.content.image('old', '1', [[Entry('b')]])
+    served.manners.login, served.manners.auth = ('me', 'pw'), 'basic'
+    images, app, old = await open_images(), parse(f'{served.address}/app:1'), parse(f'{served.address}/old:1')
+
+    async def marks(reference, *marks):
+        keyring = Keyring(((served.address, Login('me', 'pw', marks)),))
+        return (await images.pull(reference, keyring, Progress())).logins
+
+    assert (await marks(app, 'a'), await marks(app, 'b')) == (('a',), ('a', 'b'))
+    assert (await open_images()).find(app).logins == ('a', 'b')
+    assert (await marks(app), await marks(app, 'c')) == ((), ())
+    assert (await marks(old), await marks(old, 'a')) == ((), ())
+    assert not any(b'logins' in file.read_bytes() for file in images.records.directory.iterdir())  # as 0.2.0 wrote them

@@ -110,3 +110,19 @@ async def test_a_private_cluster_gives_simulated_pods_and_services_private_addre
     await cluster.eventually('pod/p', 'Ready')
     assert (await cluster.get('pod/p'))['status']['podIP'].startswith('10.244.')
     assert (await cluster.get('service/web'))['spec']['clusterIP'].startswith('10.96.')
+
+
+async def test_a_function_gets_variables_from_a_file_and_an_image_volume_as_an_empty_directory(shared_cluster):
+    seen = []
+    shared_cluster.image('writer', lambda c: c.path('/env/file').write_text("K='v'") and 0)
+    shared_cluster.image('reader', lambda c: seen.append((c.env['X'], [*c.path('/model').iterdir()])))
+    env = [{'name': 'X', 'valueFrom': {'fileKeyRef': {'volumeName': 'env', 'path': 'file', 'key': 'K'}}}]
+    spec = pod_spec(
+        'reader', container={'env': env, 'volumeMounts': [{'name': 'model', 'mountPath': '/model', 'subPath': 'a'}]},
+        initContainers=[{'name': 'i', 'image': 'writer', 'volumeMounts': [{'name': 'env', 'mountPath': '/env'}]}],
+        volumes=[{'name': 'env', 'emptyDir': {}}, {'name': 'model', 'image': {'reference': 'model:1'}}],
+        restartPolicy='Never',
+    )  # fmt: skip
+    await shared_cluster.apply(pod('p', spec))
+    await shared_cluster.eventually('pod/p', 'Succeeded')
+    assert seen == [('v', [])]

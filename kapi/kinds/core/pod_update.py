@@ -10,10 +10,10 @@ from kapi.kinds.field import IMMUTABLE, INT32_MAX, Field
 from kapi.kinds.podspec.annotated import MIRROR
 from kapi.kinds.podspec.claims import check_claim_statuses, check_device_health, check_extended_claim_status
 from kapi.kinds.podspec.placement import REQUIRED
-from kapi.kinds.podspec.restarts import is_restarted, may_restart_all
 from kapi.kinds.rules import check_ip, check_one_per_family
 from kcore.meta import names
 from kcore.meta.objects import Obj, annotations_of
+from kcore.meta.restarts import can_restart_all, should_restart
 
 _UPDATABLE = (
     'pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,'
@@ -136,7 +136,7 @@ def _transitions(statuses: Field) -> None:
     if not [status for status in statuses.old or () if 'terminated' in status.get('state', ())]:
         return
     spec, ephemeral = statuses.parent.parent.get('spec'), statuses.key == 'ephemeralContainerStatuses'
-    if not ephemeral and may_restart_all(spec):
+    if not ephemeral and can_restart_all(spec):
         return
     policy = 'Never' if ephemeral else spec.get('restartPolicy')
     containers = {
@@ -146,7 +146,7 @@ def _transitions(statuses: Field) -> None:
     alive = {status.get('name') for status in statuses if 'terminated' not in status['state']}
     for before in statuses.stored:
         name, end = before.get('name'), before['state']['terminated']
-        restarts = is_restarted(containers.get(name, {}), policy, end['exitCode'].number)
+        restarts = should_restart({'restartPolicy': policy}, containers.get(name, {}), end['exitCode'].number)
         if end.given and name in alive and (not restarts or (must_exist and name not in containers)):
             before['state'].forbidden('may not be transitioned to non-terminated state')
 

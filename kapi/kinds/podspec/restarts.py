@@ -1,13 +1,12 @@
-"""A container's own restart policy and rules. Source: pkg/apis/core/validation/validation.go, pkg/api/v1/pod."""
+"""A container's own restart policy and rules. Source: pkg/apis/core/validation/validation.go."""
 
 from __future__ import annotations
 
 from kapi.kinds.field import Field
 from kapi.kinds.rules import DECLARATIVE
-from kcore.meta.objects import Obj
+from kcore.meta.restarts import RESTART_ALL
 
 RULES_MAX, EXIT_CODES_MAX = 20, 255
-_RESTART_ALL = 'RestartAllContainers'
 
 
 def check_restarts(container: Field, *, init: bool) -> None:
@@ -29,7 +28,7 @@ def check_restarts(container: Field, *, init: bool) -> None:
     policy.one_of('Always', 'Never', 'OnFailure')
     _at_most(rules, RULES_MAX)
     for rule in rules:
-        rule['action'].exactly('Restart', *((_RESTART_ALL,) if restarts_all else ()))
+        rule['action'].exactly('Restart', *((RESTART_ALL,) if restarts_all else ()))
         if (codes := rule['exitCodes']).given:
             codes['operator'].exactly('In', 'NotIn')
             _at_most(codes['values'], EXIT_CODES_MAX)
@@ -42,18 +41,3 @@ def _at_most(items: Field, limit: int) -> None:
         items.max_items(limit)
     elif len(items) > limit:
         items.too_long(limit)
-
-
-def may_restart_all(spec: Obj) -> bool:
-    containers = (*(spec.get('initContainers') or ()), *(spec.get('containers') or ()))
-    return any(rule.get('action') == _RESTART_ALL for c in containers for rule in c.get('restartPolicyRules') or ())
-
-
-def is_restarted(container: Obj, pod_policy: str, exit_code: int) -> bool:
-    """Whether a container that has ended runs again: by a rule, by its own policy, or else by the pod's."""
-    for rule in container.get('restartPolicyRules') or ():
-        codes = rule.get('exitCodes') or {}
-        if (exit_code in (codes.get('values') or ())) == (codes.get('operator') == 'In'):
-            return True
-    policy = container.get('restartPolicy') or pod_policy
-    return policy == 'Always' or (policy == 'OnFailure' and exit_code != 0)

@@ -62,6 +62,8 @@ class Repository:
         self._authorizations: dict[URL, str] = {}
         """The Authorization header for each origin."""
         self._authorizing = asyncio.Lock()
+        self.marks: tuple[str, ...] = ()
+        """The marks of the logins that hosts have asked for so far."""
 
     async def request(self, method: str, path: str, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
         """A successful response, which the caller reads or releases. path: relative to the repository.
@@ -110,6 +112,7 @@ class Repository:
     async def _authorize(self, asker: URL, asked: list[Challenge]) -> bool:
         """Answer a host's challenge. Returns whether there are new credentials to try."""
         origin, login = asker.origin(), self._login_at(asker)
+        self.marks += login.marks if login is not None else ()
         for challenge in asked:
             if challenge.scheme == 'bearer' and challenge.realm:
                 self._authorizations[origin] = f'Bearer {await self._token(asker, challenge, login)}'

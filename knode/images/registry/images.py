@@ -150,5 +150,5 @@ def _image(store: LayerStore, reference: Reference, stored: StoredImage) -> Imag
         str(reference), pinned or stored.id, config.entrypoint, config.cmd, config.env, stored.size_bytes,
         layers=tuple(str(store.path(chain)) for chain in reversed(stored.chain)),
         user=config.user, cwd=config.cwd, stop_signal=config.stop_signal, digest=pinned.partition('@')[2],
-        volumes=config.volumes,
+        volumes=config.volumes, logins=tuple(stored.logins.get(reference.name, ())),
     )  # fmt: skip

@@ -47,6 +47,8 @@ class Incoming:
     """Packed size of each layer."""
     fetch: Callable[[int], Awaitable[Path]]
     """Returns a file with the packed layer of that index. The installer removes it."""
+    marks: Callable[[], Sequence[str]] = tuple
+    """Returns the marks of the logins that the fetches have needed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,7 @@ class Installer:
             try:
                 await self._add_layers(incoming, progress)
                 async with self.store.lock(RECORDS):
-                    return self.records.put(incoming.image, incoming.references, incoming.digest)
+                    return self.records.put(incoming.image, incoming.references, incoming.digest, incoming.marks())
             finally:
                 lease.unlink()
         except OSError as e:

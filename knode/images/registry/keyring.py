@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import base64
 import binascii
+import hashlib
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -30,6 +31,8 @@ TOKEN_USER = '<token>'  # noqa: S105 — a user name
 class Login:
     username: str
     password: str = field(repr=False)
+    marks: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """For a pod's login: the uid of its Secret, and its hash. What it pulls is only for pods with one of these."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +60,7 @@ def of_config(auths: Any) -> Keyring:
     return Keyring(tuple(sorted(found, key=lambda e: e[0], reverse=True)))
 
 
-def of_secrets(secrets: Iterable[Mapping[str, Any]]) -> Keyring:
+def of_secrets(secrets: Iterable[Mapping[str, Any]], *, marked: bool = False) -> Keyring:
     """The logins in Secrets of the types kubernetes.io/dockerconfigjson and kubernetes.io/dockercfg."""
     keys = {'kubernetes.io/dockerconfigjson': '.dockerconfigjson', 'kubernetes.io/dockercfg': '.dockercfg'}
     whole = Keyring()
@@ -70,8 +73,14 @@ def of_secrets(secrets: Iterable[Mapping[str, Any]]) -> Keyring:
             continue
         if key == '.dockerconfigjson':
             config = config.get('auths') if isinstance(config, Mapping) else None
-        whole += of_config(config)
+        entries, uid = of_config(config).entries, secret['metadata'].get('uid', '')
+        whole += Keyring(tuple((where, _marked(login, uid)) for where, login in entries) if marked else entries)
     return whole
+
+
+def _marked(login: Login, uid: str) -> Login:
+    digest = hashlib.sha256(repr((login.username, login.password)).encode()).hexdigest()
+    return replace(login, marks=(f'secret:{uid}', f'sha256:{digest}'))
 
 
 def _login(entry: Any) -> Login | None:

@@ -74,7 +74,9 @@ class Puller:
         if stored is None or self.installer.missing(stored.chain):
             return None
         current = f'{reference.name}@{await current_digest(repository, reference)}'
-        return stored if current in stored.digests and stored in records.all() else None
+        if current not in stored.digests or stored not in records.all():
+            return None
+        return records.allow(stored, reference.name, repository.marks)
 
     async def _download(
         self, repository: Repository, reference: Reference, resolved: Resolved, progress: Progress
@@ -90,4 +92,5 @@ class Puller:
 
         image = StoredImage(manifest.config.digest, resolved.config, chain, manifest.size)
         sizes = [layer.size for layer in manifest.layers]
-        return await self.installer.install(Incoming(image, [reference], resolved.digest, sizes, fetch), progress)
+        incoming = Incoming(image, [reference], resolved.digest, sizes, fetch, lambda: repository.marks)
+        return await self.installer.install(incoming, progress)

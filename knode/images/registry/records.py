@@ -24,6 +24,8 @@ from knode.node.errors import ImageError
 log = structlog.get_logger('knode.images')
 
 RECORD, LEASE = '.json', '.lease'
+MARKS_MAX = 200
+"""The marks kept for one repository. A pod with an older login pulls again."""
 REPAIR = 'The image is pulled again. If it came from an archive, repeat `kctl image load`'
 
 
@@ -42,6 +44,8 @@ class StoredImage:
     """Names like `docker.io/library/nginx@sha256:…`. They are never removed, since containers refer to them."""
     loaded: bool = False
     """Whether the image came from an archive, so that it may not be possible to pull it again."""
+    logins: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """For each repository from which only pods' logins have pulled it: their `Login.marks`."""
 
 
 @dataclass
@@ -77,10 +81,13 @@ class Records:
     def find(self, reference: Reference) -> StoredImage | None:
         return next((image for image in self.all() if reference.key in (*image.tags, *image.digests)), None)
 
-    def put(self, image: StoredImage, references: Sequence[Reference], digest: str) -> StoredImage:
+    def put(
+        self, image: StoredImage, references: Sequence[Reference], digest: str, marks: Sequence[str] = ()
+    ) -> StoredImage:
         """Record an image under more names. A tag moves here from the image that had it.
 
         digest:  of its manifest or index; empty for an archive that has neither.
+        marks:   those of the logins that the pull has needed.
         """
         tags = [reference.key for reference in references if not reference.digest]
         digests = [f'{reference.name}@{digest}' for reference in references if digest]
@@ -90,11 +97,18 @@ class Records:
             if other.id != image.id:
                 self.untag(other.id, *tags)
         old = self._images.get(image.id, image)
+        for name in dict.fromkeys(reference.name for reference in references):
+            old = _allowed(old, name, marks)
         image = replace(
             old, tags=tuple(dict.fromkeys((*old.tags, *tags))), digests=tuple(dict.fromkeys((*old.digests, *digests))),
             loaded=old.loaded or image.loaded,
         )  # fmt: skip
         self._write(image)
+        return image
+
+    def allow(self, image: StoredImage, name: str, marks: Sequence[str]) -> StoredImage:
+        """Record that the registry has confirmed the image for logins with these marks, or for anybody."""
+        self._write(image := _allowed(image, name, marks))
         return image
 
     def untag(self, image_id: str, *tags: str) -> None:
@@ -108,7 +122,7 @@ class Records:
     def lease(self, image: StoredImage) -> Path:
         """Protect the image's layers until the returned file is removed."""
         file = self.directory / f'{self.env.new_uid()}{LEASE}'
-        self._replace(file, seal(orjson.dumps(asdict(image))))
+        self._replace(file, _encoded(image))
         return file
 
     def remember(self, reference: Reference) -> None:
@@ -138,7 +152,7 @@ class Records:
 
     def _write(self, image: StoredImage) -> None:
         if self._images.get(image.id) != image:
-            self._replace(self._file(image.id), seal(orjson.dumps(asdict(image))))
+            self._replace(self._file(image.id), _encoded(image))
             self._images[image.id] = image
 
     def _replace(self, file: Path, data: bytes) -> None:
@@ -150,6 +164,21 @@ class Records:
 
     def _file(self, image_id: str) -> Path:
         return self.directory / f'{name_of(image_id)}{RECORD}'
+
+
+def _allowed(image: StoredImage, name: str, marks: Sequence[str]) -> StoredImage:
+    """The image after a pull from the repository `name`. What every pod may use stays so."""
+    logins = dict(image.logins)
+    known = logins.pop(name, ())
+    is_new = not any(other.startswith((f'{name}:', f'{name}@')) for other in (*image.tags, *image.digests))
+    if marks and (known or is_new):
+        logins[name] = list(dict.fromkeys((*known, *marks)))[-MARKS_MAX:]
+    return replace(image, logins=logins)
+
+
+def _encoded(image: StoredImage) -> bytes:
+    """Agents of release 0.2 may share the store, and read only records without `logins`."""
+    return seal(orjson.dumps({key: value for key, value in asdict(image).items() if value or key != 'logins'}))
 
 
 def _with_tuples(fields: Mapping[str, Any]) -> dict[str, Any]:

@@ -20,7 +20,7 @@ import structlog
 from kclient.api import Client
 from kclient.errors import ClientError, Forbidden, Invalid, NotFound
 from kcore.backoff import Backoff
-from kcore.meta.gvk import CSINODES, NODES
+from kcore.meta.gvk import CSIDRIVERS, CSINODES, NODES
 from kcore.meta.objects import Obj, annotations_of, get_path, labels_of, uid_of
 from knode.node.errors import NodeError, VolumeError
 from knode.node.linux.inotify import DirectoryWatch
@@ -53,6 +53,8 @@ class Plugins:
         self._node, self._client, self._root = node, client, root
         self._sockets: dict[Socket, Driver | None] = {}
         """The driver behind each socket that has answered, oldest first; None for a refused plugin."""
+        self._counted: dict[str, float] = {}
+        """When each driver last told how many volumes the node can have, in monotonic seconds."""
         self._scanned = asyncio.Event()
         self._listed = False
         """Whether the API is known to list no driver that has gone."""
@@ -81,6 +83,7 @@ class Plugins:
             while True:
                 changed.clear()
                 pause_s = idle_s if await self._sync(_sockets_in(directory)) else min(idle_s, backoff.next())
+                pause_s = min(pause_s, await self._recount())
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(changed.wait(), pause_s)
                     backoff.reset()
@@ -104,6 +107,25 @@ class Plugins:
             await self._list(lambda entry: entry['name'] in names)
             self._listed = True
         return complete
+
+    async def _recount(self) -> float:
+        """Follow `nodeAllocatableUpdatePeriodSeconds` of the drivers. Returns the seconds until the next is due."""
+        wanted, pause_s = self._client.release.gates.is_open('MutableCSINodeAllocatableCount'), RETRY_CAP_S
+        for name, driver in {d.name: d for d in self._sockets.values() if d and wanted}.items():
+            try:
+                period_s = get_path(await self._client.get(CSIDRIVERS, name), 'spec.nodeAllocatableUpdatePeriodSeconds')
+                now = self._client.env.clock.monotonic()
+                if period_s and now >= self._counted[name] + period_s:
+                    self._counted[name] = now
+                    node = protocol.node_info(await self._call(driver.endpoint, f'{NODE}NodeGetInfo'))
+                    await self._list(lambda _: True, entry_of(name, node))
+            except NotFound:
+                continue
+            except (NodeError, ClientError) as e:
+                log.warning('volume limit not updated', driver=name, err=str(e))
+                continue
+            pause_s = min(pause_s, self._counted[name] + period_s - now) if period_s else pause_s
+        return pause_s
 
     async def _meet(self, socket: Socket) -> None:
         """Register a plugin, and tell it the outcome. node-driver-registrar exits if it is refused."""
@@ -129,6 +151,7 @@ class Plugins:
         entry = entry_of(info.name, node)
         await self._list(lambda other: other['name'] != info.name or _essence(other) == _essence(entry))
         await self._list(lambda _: True, entry)  # in a second step, because an entry is immutable
+        self._counted[info.name] = self._client.env.clock.monotonic()
         log.info('plugin registered', driver=info.name, endpoint=endpoint)
         return Driver(info.name, endpoint, capabilities)
 
@@ -147,7 +170,7 @@ class Plugins:
             await self._client.patch(NODES, self._node, {'metadata': {'labels': topology}})
 
     async def _list(self, keep: Callable[[Obj], bool], entry: Obj | None = None) -> None:
-        """Reduce the drivers of the CSINode to those that `keep` accepts, and add `entry` if it is missing."""
+        """Reduce the drivers of the CSINode to those that `keep` accepts, and put `entry` among them."""
         node = await self._client.get(NODES, self._node)
         try:
             known = await self._client.get(CSINODES, self._node)
@@ -155,9 +178,10 @@ class Plugins:
             owner = {'apiVersion': 'v1', 'kind': 'Node', 'name': self._node, 'uid': uid_of(node)}
             known = {'metadata': {'name': self._node, 'ownerReferences': [owner]}}
         before = get_path(known, 'spec.drivers') or []
-        drivers = list(filter(keep, before))
-        if entry is not None and all(other['name'] != entry['name'] for other in drivers):
-            drivers.append(entry)
+        by_name = {other['name']: other for other in filter(keep, before)}
+        if entry is not None and _essence(by_name.get(entry['name'], {})) != _essence(entry):
+            by_name[entry['name']] = entry
+        drivers = list(by_name.values())
         if drivers != before:
             write = self._client.update if 'spec' in known else self._client.create
             await write(CSINODES, {**known, 'spec': {'drivers': drivers}})

@@ -104,10 +104,11 @@ class CsiVolumes:
         async with self._locks.setdefault(use.volume, asyncio.Lock()):
             if stages:
                 await self._stage(driver, use, wish, attachment)
+            secrets, context = await self._secret(wish, 'nodePublishSecretRef'), wish.context()
+            (secrets if wish.setting('serviceAccountTokenInSecrets') else context).update(await self._tokens(wish))
             request = encode(
                 (1, use.handle), (2, attachment), (3, use.staging if stages else ''), (4, use.target), (5, capability),
-                (6, int(wish.read_only)), (7, await self._secret(wish, 'nodePublishSecretRef')),
-                (8, wish.context() | await self._tokens(wish)),
+                (6, int(wish.read_only)), (7, secrets), (8, context),
             )  # fmt: skip
             async with self._step(use, 'published'):
                 await self._root.make_directory(str(PurePosixPath(use.target).parent))

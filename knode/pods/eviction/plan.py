@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from kcore.meta import quantity
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path, name_of
 from kcore.meta.podresources import in_integers, pod_total
 from kcore.meta.tolerations import tolerated
 from knode.node.thresholds import CONDITIONS, RESOURCES, Level, Threshold
@@ -111,6 +111,11 @@ def message(used: Used, threshold: Threshold, levels: Mapping[str, Level]) -> st
     least, available = (_shown(n, resource) for n in (threshold.least.of(level.capacity), level.available))
     text = f'The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. '
     by_container = {'memory': used.memory, 'ephemeral-storage': used.disk}.get(resource, {})
+    if whole := get_path(used.pod, 'spec.resources.requests.memory') if resource == 'memory' else None:
+        text += (
+            f'Pod {name_of(used.pod)} was using {_shown(used.total(resource), resource)}, request is {whole}, '
+            f'has larger consumption of {resource}. '
+        )
     for c, _ in containers_of(used.pod['spec']):
         asked = ((c.get('resources') or {}).get('requests') or {}).get(resource, '0')
         amount = by_container.get(c['name'], 0)

@@ -14,6 +14,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from kcore.env import Env
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.network import http
 from knode.node.errors import os_text
@@ -24,7 +25,6 @@ Outcome = tuple[bool, str]
 BODY_BYTES_MAX = 10 * 1024
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 REDIRECTS_MAX = 10
-_DEFAULT_HEADERS = {'User-Agent': 'kube-probe/1.33', 'Accept': '*/*'}
 _NO_TIMEOUT = aiohttp.ClientTimeout()
 """The probe's own deadline covers connecting, too."""
 
@@ -55,14 +55,14 @@ async def tcp_connect(env: Env, host: str, port: int, timeout_s: float) -> Outco
     return True, ''
 
 
-async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float) -> Outcome:
+async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float, *, gates: Gates = DEFAULT) -> Outcome:
     """Run an HTTP check, which passes on 200 to 399 and on a redirect to another host. TLS is not verified."""
     scheme = (get.get('scheme') or 'HTTP').lower()
     path = get.get('path') or '/'
     url = f'{scheme}://{host}:{port}{path if path.startswith("/") else "/" + path}'
     try:
         async with http.session(env, idle_s=0, **http.VERBATIM) as session, asyncio.timeout(timeout_s):
-            status, body = await _follow(session, URL(url, encoded=True), _headers(get))
+            status, body = await _follow(session, URL(url, encoded=True), _headers(get, gates))
         if 300 <= status < 400:
             return True, f'Probe terminated redirects, Response body: {body}'
         return (True, '') if 200 <= status < 300 else (False, f'HTTP probe failed with statuscode: {status}')
@@ -74,10 +74,14 @@ async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float) -
         return False, f'Get "{url}": {e or "EOF"}'
 
 
-def _headers(get: Obj) -> CIMultiDict[str]:
+def user_agent(gates: Gates) -> str:
+    return f'kube-probe/{gates.release}'
+
+
+def _headers(get: Obj, gates: Gates) -> CIMultiDict[str]:
     """The request headers of an HTTP check. Repeated names are all sent, and an empty value removes a default."""
     headers = CIMultiDict((h['name'].title(), h.get('value') or '') for h in get.get('httpHeaders') or ())
-    for name, value in _DEFAULT_HEADERS.items():
+    for name, value in (('User-Agent', user_agent(gates)), ('Accept', '*/*')):
         if not headers.setdefault(name, value):
             del headers[name]
     return headers

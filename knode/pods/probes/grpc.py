@@ -9,10 +9,11 @@ import asyncio
 
 from kcore import protobuf
 from kcore.env import Env
+from kcore.features.gates import DEFAULT, Gates
 from kcore.network.grpc import CODE_NAMES, UNIMPLEMENTED, Channel, GrpcError
+from knode.pods.probes.checks import user_agent
 
 CHECK = b'/grpc.health.v1.Health/Check'
-METADATA = ((b'user-agent', b'kube-probe/1.33'),)
 SERVING = 1
 STATUS_NAMES = {0: 'UNKNOWN', 1: 'SERVING', 2: 'NOT_SERVING', 3: 'SERVICE_UNKNOWN'}
 REPLY_BYTES_MAX = 1 << 16
@@ -20,7 +21,9 @@ SHOWN_CHARS_MAX = 1 << 10
 """The most of a server's error message that goes into an event."""
 
 
-async def grpc_health(env: Env, host: str, port: int, service: str, timeout_s: float) -> tuple[bool, str]:
+async def grpc_health(
+    env: Env, host: str, port: int, service: str, timeout_s: float, *, gates: Gates = DEFAULT
+) -> tuple[bool, str]:
     """Run a gRPC check, which passes on SERVING. As upstream does, it reports a missing server as a timeout."""
     where, connected = f'{host}:{port}', False
     channel = Channel(where, secure=False)
@@ -30,7 +33,7 @@ async def grpc_health(env: Env, host: str, port: int, service: str, timeout_s: f
             try:
                 await channel.ready()
                 connected = True
-                status = await _status(channel, service)
+                status = await _status(channel, service, gates)
             finally:
                 channel.close('the probe has ended')
     except GrpcError as e:
@@ -53,8 +56,9 @@ async def grpc_health(env: Env, host: str, port: int, service: str, timeout_s: f
     return False, f'service unhealthy (responded with "{STATUS_NAMES.get(status, status)}")'
 
 
-async def _status(channel: Channel, service: str) -> int:
-    async with channel.call(CHECK, protobuf.message((1, service.encode())), METADATA, unary=True) as call:
+async def _status(channel: Channel, service: str, gates: Gates) -> int:
+    metadata = ((b'user-agent', user_agent(gates).encode()),)
+    async with channel.call(CHECK, protobuf.message((1, service.encode())), metadata, unary=True) as call:
         status = protobuf.by_number(await call.read(REPLY_BYTES_MAX)).get(1)
     return status if isinstance(status, int) else 0
 

@@ -18,6 +18,7 @@ import structlog
 
 from kcore import routine
 from kcore.meta.objects import Obj, status_of
+from kcore.meta.restarts import restart_policy
 from kcore.tasks import start_detached
 from knode.node.errors import ProbeError, ShimError
 from knode.pods.execute import capture
@@ -151,7 +152,8 @@ class Prober:
             state.ready = passed
         elif not passed:
             kind = 'liveness' if key == 'livenessProbe' else 'startup'
-            once = self._pod.pod['spec'].get('restartPolicy') == 'Never' and r.facts.kind != 'sidecar'
+            spec = self._pod.pod['spec']
+            once = any(c['name'] == r.name and restart_policy(spec, c) == 'Never' for c, _ in containers_of(spec))
             state.failed = f'Container {r.name} failed {kind} probe{"" if once else ", will be restarted"}'
         elif key == 'startupProbe':
             state.started = True
@@ -176,7 +178,9 @@ class Prober:
                 return await self._exec(probe['exec'].get('command') or [], r, timeout_s)
             if 'httpGet' in probe:
                 get = probe['httpGet']
-                return await http_get(env, get, get.get('host') or address, port_number(c, get['port']), timeout_s)
+                return await http_get(
+                    env, get, get.get('host') or address, port_number(c, get['port']), timeout_s, gates=self._host.gates
+                )
             if 'tcpSocket' in probe:
                 tcp = probe['tcpSocket']
                 return await tcp_connect(env, tcp.get('host') or address, port_number(c, tcp['port']), timeout_s)
@@ -184,7 +188,12 @@ class Prober:
                 from knode.pods.probes.grpc import grpc_health  # noqa: PLC0415 — few pods need `h2`
 
                 return await grpc_health(
-                    env, address, int(probe['grpc']['port']), probe['grpc'].get('service') or '', timeout_s
+                    env,
+                    address,
+                    int(probe['grpc']['port']),
+                    probe['grpc'].get('service') or '',
+                    timeout_s,
+                    gates=self._host.gates,
                 )
         except ValueError as e:
             raise ProbeError(str(e)) from e

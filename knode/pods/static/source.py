@@ -13,10 +13,11 @@ from typing import NoReturn
 
 import structlog
 
+from kclient.release import Release
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.node.linux.inotify import DirectoryWatch
-from knode.pods.static.manifest import ManifestError, static_pod
+from knode.pods.static.manifest import ManifestError, check_references, static_pod
 
 log = structlog.get_logger('knode.static')
 
@@ -31,11 +32,14 @@ class StaticSource:
         node: str,
         changed: Callable[[Sequence[Obj]], None],
         warn: Callable[[str, str], None],
+        *,
+        release: Release | None = None,
     ) -> None:
         """changed:  gets all pods of the directory, at the start and after each change.
         warn:     emits an event of the node, given its reason and message.
         """
         self._env, self._path, self._node, self._changed, self._warn = env, path, node, changed, warn
+        self._release = release or Release()
         self._pods: dict[str, Obj] = {}
         """The pods, by the name of their manifest file."""
         self._errors: dict[str, str] = {}
@@ -56,10 +60,16 @@ class StaticSource:
                     continue
 
     def _publish(self) -> dict[str, str]:
-        """Pass the pods on if they have changed. Returns the errors of files that repeat a pod's name."""
+        """Pass the pods on if they have changed. Returns the errors of the files whose pods may not run."""
         by_name: dict[tuple[str, str], Obj] = {}
         errors = {}
         for file, pod in sorted(self._pods.items()):
+            if self._release.is_known and self._release.gates.is_open('PreventStaticPodAPIReferences'):
+                try:
+                    check_references(pod)
+                except ManifestError as e:
+                    errors[file] = str(e)
+                    continue
             key = (pod['metadata']['namespace'], pod['metadata']['name'])
             if by_name.setdefault(key, pod) is not pod:
                 errors[file] = f'another file describes a pod named {key[1]} in {key[0]} too'

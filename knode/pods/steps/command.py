@@ -11,6 +11,7 @@ from dataclasses import replace
 from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
 from knode.node.errors import RunError
+from knode.pods.envfiles import read_files
 from knode.pods.environment import environment, references
 from knode.pods.expand import expand, within
 from knode.pods.host import Host
@@ -26,6 +27,7 @@ class Command:
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         pod, c = state.pod, container.spec
         sources = await self._host.sources(pod, *references(c), own_network=state.own_network)
+        sources = replace(sources, files=await read_files(state, c, self._host.env.disk))
         env = environment(pod, c, self._host.downward(state.address), sources)
         whole = {**spec.env, **env}
         if spec.root is not None and whole.get('HOME') == '':  # as in runc, the user's account then names it

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from knode.pods.host import Host
 from knode.pods.resources import IMAGE_RLIMITS, limits_of, oom_score, qos_class, rlimits
+from knode.pods.sizes import size_facts
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec
@@ -23,6 +24,6 @@ class Limits:
         spec = replace(
             spec, rlimits=IMAGE_RLIMITS if spec.root else rlimits(c), limits=limits_of(pod, c, self._host.pod_pids),
             oom_score_adj=oom_score(pod, c, self._host.allocatable, self._qos),
-            facts=replace(spec.facts, resources=c.get('resources') or {}),
+            facts=replace(spec.facts, **size_facts(pod['spec'], c)),
         )  # fmt: skip
         return spec, ()

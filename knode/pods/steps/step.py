@@ -6,8 +6,8 @@ with notes about what this node does not honour. Notes become events of the pod 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from kcore.meta.objects import Obj
@@ -25,6 +25,8 @@ class Container:
     """The container's entry in the pod spec."""
     kind: Kind
     image: Image
+    volume_images: Mapping[str, Image] = field(default_factory=dict)
+    """The images of the `image` volumes that it mounts, by volume name."""
 
 
 @dataclass(frozen=True, slots=True)

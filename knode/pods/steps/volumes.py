@@ -44,9 +44,15 @@ class Mounts:
         for m in container.spec.get('volumeMounts') or ():
             self._check(m, known, can)
             volume, sub = known[m['name']], sub_path(m, spec.env)
-            env[f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'] = str(state.paths.volumes / m['name'] / sub)
+            variable = f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'
+            env[variable] = str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
-            if (root := self._host.node_root) is not None and (path := root.inside(Path(mount.source))):
+            if (image := container.volume_images.get(m['name'])) is not None:
+                env[variable] = m['mountPath']  # nothing else leads to its files
+                mounts.append(replace(mount, layers=image.layers, read_only=True, propagation=''))
+                if can.simulated:
+                    _prepare(state, mount, m['name'], spec.name)
+            elif (root := self._host.node_root) is not None and (path := root.inside(Path(mount.source))):
                 mounts.append(replace(mount, source=path, within=str(root.directory)))
             elif 'hostPath' in volume and (logs := self._logs(mount, f'{volume["hostPath"]["path"]}/{sub}')):
                 mounts[:0] = logs  # so that the container's own mounts at these paths cover them

@@ -25,14 +25,15 @@ def hostname(pod: Obj, *, own_network: bool = False) -> str:
     """A pod's host name; empty if it uses the machine's. In the network of a private node it has the node's name."""
     if pod['spec'].get('hostNetwork'):
         return str(pod['spec'].get('nodeName', ''))[:HOSTNAME_CHARS_MAX] if own_network else ''
-    name = str(pod['spec'].get('hostname') or pod['metadata']['name'])[:HOSTNAME_CHARS_MAX].rstrip('-.')
+    given = pod['spec'].get('hostnameOverride') or pod['spec'].get('hostname') or pod['metadata']['name']
+    name = str(given)[:HOSTNAME_CHARS_MAX].rstrip('-.')
     return domain_name(pod) or name if pod['spec'].get('setHostnameAsFQDN') else name
 
 
 def domain_name(pod: Obj) -> str:
-    """A pod's full DNS name below its headless Service; empty if it has no subdomain."""
+    """A pod's full DNS name below its headless Service; empty without a subdomain, or with `hostnameOverride`."""
     spec = pod['spec']
-    if not spec.get('subdomain'):
+    if not spec.get('subdomain') or spec.get('hostnameOverride'):
         return ''
     name = str(spec.get('hostname') or pod['metadata']['name'])[:HOSTNAME_CHARS_MAX]
     return f'{name}.{spec["subdomain"]}.{pod["metadata"]["namespace"]}.svc.{DOMAIN}'

@@ -19,6 +19,7 @@ from kclient.errors import ClientError
 from kcore import routine
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
+from kcore.meta.restarts import restart_policy
 from knode.node.errors import ClaimError, NodeError, ShimError, VolumeError, os_text
 from knode.pods.host import Host
 from knode.pods.model import containers_of
@@ -154,7 +155,8 @@ class Volumes:
         state = self._state
         stale = [r for attempts in state.records().values() for r in attempts if r.running and r.facts.mounts]
         text = "The pod's Secrets and tokens were deleted from the machine's memory, as systemd does at a logout"
-        if stale and state.pod['spec'].get('restartPolicy') == 'Never':
+        spec = state.pod['spec']
+        if stale and any(restart_policy(spec, c) == 'Never' for c in spec['containers']):
             self._host.emit(state.pod, 'Warning', 'VolumesLost', f'{text}. Only a new pod gets them again')
             return
         outcome = 'Its containers are restarted' if stale else 'They were written again'

@@ -30,17 +30,48 @@ class MountError(Exception):
     """A mount failed. The message is for the container's StartError."""
 
 
-def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0) -> Iterator[int]:
+def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0, shift: int = -1) -> Iterator[int]:
     """Enter a private mount namespace and further `namespaces`, and return a detached copy of each mount's source.
 
     A copy of a shared mount is its peer. So the sources that propagate are copied before the namespace turns private.
     The others are copied when the caller takes them: /proc/mounts lists mounts by age, and the root has to be first.
-    Raises OSError, MountError.
+    shift: the user namespace by whose ids images show their files; -1 for none. Raises OSError, MountError.
     """
     kernel.unshare(kernel.CLONE_NEWNS | namespaces)
     trees = {n: _copy_source(m) for n, m in enumerate(mounts) if m.get('propagation')}
     kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
-    return (trees[n] if n in trees else _copy_source(m) for n, m in enumerate(mounts))
+    return (
+        trees[n] if n in trees else _stack_image(m, shift) if m.get('layers') else _copy_source(m)
+        for n, m in enumerate(mounts)
+    )
+
+
+def relative_layers(layers: Sequence[str]) -> tuple[str, str]:
+    """The layers' store, and the overlay's `lowerdir` relative to it. Mount options take one page and no comma."""
+    store = os.path.commonpath([os.path.dirname(layer) for layer in layers])
+    return store, ':'.join(layer[len(store) + 1 :] for layer in layers)
+
+
+def _stack_image(mount: Mapping[str, Any], shift: int) -> int:
+    """A detached, read-only overlay of an image's layers. The empty source is the lowest, since it takes two."""
+    source, sub, (store, lower) = mount['source'], mount['sub_path'], relative_layers(mount['layers'])
+    empty = os.open(source, os.O_PATH | os.O_CLOEXEC)
+    if shift >= 0:  # an overlay's own ids cannot be shifted
+        kernel.attach_tree(kernel.shift_ids(kernel.copy_tree(store), shift), store := source)
+    os.chdir(store)
+    options = f'userxattr,index=off,lowerdir={lower}:/proc/self/fd/{empty}'
+    kernel.mount('overlay', source, 'overlay', MS_RDONLY | MS_NODEV, options)
+    os.chdir('/')
+    try:
+        found = open_within(source, sub or '.')
+    except OSError as e:
+        raise MountError(f'subPath "{sub}" of an image: {(e.strerror or "").lower()}') from e
+    tree = kernel.copy_tree(f'/proc/self/fd/{found}')
+    for fd in (empty, found):
+        os.close(fd)
+    for _ in range(1 + (shift >= 0)):  # the container may mount the volume again
+        kernel.detach(source)
+    return tree
 
 
 def _copy_source(mount: Mapping[str, Any]) -> int:

@@ -45,8 +45,8 @@ class Tree(NamedTuple):
 def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     """Make the image the caller's root, in a new mount namespace. Raises OSError, MountError."""
     root, privileged = spec['root'], bool(spec['privileged'])
-    copies = mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP)
     shifted = spec['own_ids'] if spec.get('own_ids') and spec['own_ids'].first else None
+    copies = mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP, shifted.namespace if shifted else -1)
     _mount_overlay(root, 0 if privileged else MS_NODEV, shifted)
     sources = list(zip(spec['mounts'], copies, strict=True))
     proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
@@ -58,7 +58,7 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     in_proc = [*filter(_may_cover_proc, volumes), *cgroup_view.controller_list(view), *sysctls]
     volumes = [tree for tree in volumes if tree not in in_proc]
     if shifted:
-        own_ids.shift_volumes(shifted, sources)
+        own_ids.shift_volumes(shifted, [(m, tree) for m, tree in sources if not m.get('layers')])
 
     sys.meta_path.clear()  # from here on an import would run the image's code with the shim's rights
     _pivot(root['upper'])
@@ -128,12 +128,11 @@ def _may_cover_proc(tree: Tree) -> bool:
 def _mount_overlay(root: Mapping[str, Any], flags: int, shifted: own_ids.OwnIds | None) -> None:
     """Mount the overlay on its own upper directory.
 
-    Mount options take one page and no comma, so layers are named relative to their store and the rest by descriptor.
+    Layers are named relative to their store, and the rest by descriptor.
     `volatile`: the writable layer ends with the container, and unmounting would otherwise sync the host's whole disk.
     """
     upper, work = (_open_directory(root[name]) for name in ('upper', 'work'))
-    store = os.path.commonpath([os.path.dirname(layer) for layer in root['layers']])
-    lower = ':'.join(layer[len(store) + 1 :] for layer in root['layers'])
+    store, lower = mounts.relative_layers(root['layers'])
     os.chdir(own_ids.shift_layers(shifted, store, root['upper']) if shifted else store)
     directories = f'lowerdir={lower},upperdir=/proc/self/fd/{upper},workdir=/proc/self/fd/{work}'
     kernel.mount('overlay', root['upper'], 'overlay', flags, f'userxattr,volatile,index=off,{directories}')

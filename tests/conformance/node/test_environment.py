@@ -53,6 +53,22 @@ async def test_a_whole_secret_becomes_the_environment(world: World) -> None:
     assert f'p-k-1={hushed("v")}\n' in text
 
 
+@pytest.mark.parametrize(
+    'kind',
+    [
+        pytest.param('configMapRef', marks=conformance('[sig-node] ConfigMap should be consumable as environment variable names with various prefixes [Conformance]')),
+        pytest.param('secretRef', marks=conformance('[sig-node] Secrets should be consumable as environment variable names variable names with various prefixes [Conformance]')),
+    ],
+)  # fmt: skip
+@together
+async def test_variables_get_any_printable_prefix(world: World, kind: str) -> None:
+    data, prefixes = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}, ('', '1-', '$_-', 'ABC_', '#@!')
+    await (world.make(SECRETS, 'd', stringData=data) if kind == 'secretRef' else world.make(CONFIGMAPS, 'd', data=data))
+    sources = [{'prefix': prefix, kind: {'name': 'd'}} for prefix in prefixes]
+    lines = (await world.output('p', 'env', container={'envFrom': sources})).splitlines()
+    assert {f'{prefix}{key}={value}' for prefix in prefixes for key, value in data.items()} <= set(lines)
+
+
 DOWNWARD = '[sig-node] Downward API should provide '
 
 

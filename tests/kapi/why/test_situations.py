@@ -46,6 +46,25 @@ SITUATIONS = {
         [workload(3, resources={'requests': {'cpu': '3'}})], '5s', 'deploy/web',
         'no node can run it', 'node-1 Insufficient cpu node-2 Insufficient cpu', 'requests 3 cpu', 'has 1 left',
     ),
+    'image volume': (
+        [pod({'volumes': [{'name': 'v', 'image': {'reference': 'Data'}}]},
+             volumeMounts=[{'name': 'v', 'mountPath': '/v'}])],
+        '5s', 'pod/x', 'the image "Data" of its volume v has an invalid name',
+    ),
+    'env file': (
+        [pod({'volumes': [{'name': 'v', 'emptyDir': {}}]},
+             env=[{'name': 'X', 'valueFrom': {'fileKeyRef': {'volumeName': 'v', 'path': 'env', 'key': 'K'}}}])],
+        '5s', 'pod/x', 'no such file', 'An init container has to write that file',
+    ),
+    'restart rule': (
+        [pod(script={'run-for': '1', 'exit-code': '42'}, restartPolicy='Never',
+             restartPolicyRules=[{'action': 'Restart', 'exitCodes': {'operator': 'In', 'values': [42]}}])],
+        '5s', 'pod/x', 'with code 42', 'matches a rule with the action Restart',
+    ),
+    'memory limit of the pod': (
+        [pod({'resources': {'limits': {'memory': '8Mi'}}}, {'memory': '9Mi'})], '5s', 'pod/x',
+        'its pod used more than its memory limit of 8Mi',
+    ),
     'unschedulable: selector': (
         [pod({'nodeSelector': {'disk': 'ssd'}})], '5s', 'pod/x', 'NodeAffinity', '`kctl label node NODE disk=ssd`',
     ),

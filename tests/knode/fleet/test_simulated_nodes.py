@@ -334,3 +334,46 @@ async def test_event_recorders_forget_deleted_objects(fleet):
     await fleet.api.delete(DEPLOYMENTS, 'web', 'default')
     assert await fleet.shown(5) == {}
     assert alive(_Known) <= before
+
+
+@with_fleet()
+async def test_a_restart_of_all_containers_goes_on_after_a_restart_of_the_simulator(fleet):
+    rules = [{'action': 'RestartAllContainers', 'exitCodes': {'operator': 'In', 'values': [88]}}]
+    inits = [
+        {'name': 'side', 'image': 'i', 'restartPolicy': 'Always', 'restartPolicyRules': rules},
+        *INIT['initContainers'],
+    ]
+    script = {'run-for.side': '30', 'exit-code.side': '88', 'run-for.init': '8'}
+    await fleet.run('p', script, initContainers=inits, nodeName='', **NEVER)
+    await asyncio.sleep(34)
+    assert (
+        get_path((await fleet.pods())['p'], 'status.containerStatuses')[0]['state']['waiting']['reason']
+        == 'RestartingAllContainers'
+    )
+    await fleet.start()
+    await asyncio.sleep(10)
+    status = (await fleet.pods())['p']['status']
+    assert [s['restartCount'] for s in (*status['initContainerStatuses'], *status['containerStatuses'])] == [1, 1, 1]
+    assert (status['phase'], status['observedGeneration']) == ('Running', 1)
+    assert 'ExtendWebSocketsToKubelet' not in (await fleet.api.get(NODES, 'simulated-1'))['status']['declaredFeatures']
+
+
+@with_fleet()
+async def test_a_simulated_pod_keeps_a_memory_limit_until_it_uses_less_and_is_killed_above_it(fleet):
+    await fleet.run(
+        'p',
+        {'memory': '48Mi'},
+        {'resources': {}},
+        resources={'requests': {'memory': '8Mi'}, 'limits': {'memory': '64Mi'}},
+    )
+    await asyncio.sleep(1)
+    lower = {'spec': {'resources': {'limits': {'memory': '32Mi'}}}}
+    await fleet.api.patch(PODS, 'p', lower, 'default', kind='strategic', subresource='resize')
+    for memory, most, state in (('48Mi', '64Mi', 'running'), ('16Mi', '32Mi', 'running'), ('40Mi', '32Mi', 'waiting')):
+        await fleet.annotate(PODS, 'p', 'memory', memory)
+        await asyncio.sleep(3)
+        status = (await fleet.pods())['p']['status']
+        assert (status['resources']['limits'], [*status['containerStatuses'][0]['state']]) == (
+            {'memory': most},
+            [state],
+        )

@@ -10,12 +10,13 @@ import pytest
 
 from kclient.errors import AlreadyExists
 from kclient.reflector import Put
+from kcore.features.gates import gates_of
 from kcore.meta.gvk import NODES
 from kcore.tasks import start_detached, stop
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
-from knode.node.status import PRESSURES, transitions
+from knode.node.status import PRESSURES, node_status, simulated_machine, transitions
 from tests.support.waiting import WITHIN_S
 
 CALM = {**dict.fromkeys(PRESSURES, 'False'), 'Ready': 'True'}
@@ -151,3 +152,15 @@ def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged
     assert start()[1].cidr == pool.cidr
     path.write_text(path.read_text().replace('.9.', '.8.'))
     assert not start()[1].cidr
+
+
+@pytest.mark.parametrize(
+    ('release', 'features', 'in_namespace'), [('1.35', 0, None), ('1.36', 4, None), ('1.37', 4, False)]
+)
+def test_a_node_reports_the_fields_of_its_release(release, features, in_namespace):
+    status = node_status(simulated_machine('n', '1', '1Gi', 1), '127.0.0.1', 1, gates_of(release))
+    assert status.get('declaredFeatures', []) == sorted(status.get('declaredFeatures', []))
+    assert (len(status.get('declaredFeatures', [])), status['nodeInfo'].get('runningInUserNamespace')) == (
+        features,
+        in_namespace,
+    )

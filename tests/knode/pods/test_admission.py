@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcore.features.gates import gates_of
 from knode.pods.admission import PREFIX, judge, victims
 
 ALLOCATABLE = {'cpu': '4', 'memory': '4Gi', 'pods': '3', 'ephemeral-storage': '10Gi'}
@@ -156,3 +157,9 @@ def test_preemption_picks_as_few_and_as_unimportant_pods_as_possible(make_pod, *
     shortages = judge(critical, others[:-1], {**ALLOCATABLE, 'cpu': '5', 'pods': '110'}, NODE).shortages
     found = victims(critical, others, shortages)
     assert (found and [p['metadata']['name'] for p in found]) == chosen
+
+
+@pytest.mark.parametrize(('release', 'admitted'), [('1.36', False), ('1.37', True)])
+def test_a_sysctl_is_safe_from_its_release_on(make_pod, release, admitted):
+    pod = make_pod(securityContext={'sysctls': [{'name': 'net.ipv4.tcp_notsent_lowat', 'value': '1'}]})
+    assert (judge(pod, [], {}, None, gates_of(release)).verdict is None) is admitted

@@ -15,6 +15,10 @@ def test_a_hosts_file_names_the_pod_and_its_aliases(make_pod):
     assert text.endswith('\n# Entries added by HostAliases.\n1.2.3.4\ta\tb\n')
 
 
+def test_an_overridden_host_name_is_the_pods_only_name_in_its_hosts_file(make_pod):
+    assert etc.hosts(make_pod(subdomain='s', hostnameOverride='a.b'), '127.64.0.2', '').endswith('\n127.64.0.2\ta.b\n')
+
+
 def test_a_pod_of_the_host_network_keeps_the_hosts_of_its_machine(make_pod):
     text = etc.hosts(make_pod(hostNetwork=True), '10.0.0.1', '127.0.0.1 machine\n')
     assert text == '# Kubernetes-managed hosts file (host network).\n127.0.0.1 machine\n'
@@ -29,6 +33,7 @@ def test_a_pod_of_the_host_network_keeps_the_hosts_of_its_machine(make_pod):
         ({'hostname': 'h', 'subdomain': 's', 'setHostnameAsFQDN': True}, 'h.s.default.svc.cluster.local'),
         ({'setHostnameAsFQDN': True}, 'p'),
         ({'hostNetwork': True}, ''),
+        ({'hostname': 'h', 'subdomain': 's', 'hostnameOverride': 'a.b'}, 'a.b'),
         ({'hostname': 'x' * 62 + '-y'}, 'x' * 62),
     ],
 )

@@ -328,7 +328,7 @@ def test_a_container_counts_as_running_when_its_post_start_hook_is_done_and_the_
 
     node.run(script)
     assert [(round(at), text) for at, _, text in node.heard('p', 'Started')] == [
-        (0, 'Started container a'), (7, 'Started container b'),
+        (0, 'Container started'), (7, 'Container started'),
     ]  # fmt: skip
     told = node.status('p')
     assert (told['phase'], [c['ready'] for c in told['containerStatuses']]) == ('Running', [True, True])

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from kcore.env import Env
+from kcore.features.gates import DEFAULT
 from kcore.sim import World
 from knode.node.errors import ShimError
 from knode.pods.model import View
@@ -62,7 +63,9 @@ class Subject:
     def run(self, script) -> None:
         async def main() -> None:
             metrics = ProbeMetrics()
-            host = SimpleNamespace(env=self.env, emit=self._emit, probe_metrics=metrics, node_network=None)
+            host = SimpleNamespace(
+                env=self.env, emit=self._emit, probe_metrics=metrics, node_network=None, gates=DEFAULT
+            )
             self.prober = Prober(host, self, lambda: None)  # type: ignore[arg-type]
             view = View(self.pod, {'c': [self.record]}, self.began, 's')
             self.prober.adjust(view)
@@ -225,7 +228,7 @@ def test_a_warning_of_a_probe_is_reported_and_the_container_is_ready(subject, mo
     told = []
     monkeypatch.setattr(s, '_emit', lambda pod, kind, reason, text, **where: told.append((kind, reason, text)))
 
-    async def redirected(*args):
+    async def redirected(*args, gates):
         return True, 'Probe terminated redirects'
 
     async def script():

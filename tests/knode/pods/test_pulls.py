@@ -8,12 +8,14 @@ import json
 
 import pytest
 
+from kcore.features.gates import gates_of
 from kctl.testing.rig import VirtualNode
 from knode.images.catalogue import Image
 from knode.node.errors import RegistryRefused
 from knode.pods.pulls import duration
 
 ABOUT_IMAGES = ('Pulling', 'Pulled', 'Failed', 'BackOff', 'ImageStandIn')
+PRESENT = 'already present on machine and can be accessed by the pod'
 
 
 class FakeRegistry:
@@ -46,7 +48,10 @@ class FakeRegistry:
             progress.add(10_000_000)
         if self.answers and (answer := self.answers.pop(0)):
             raise answer
-        self.here[str(reference)] = Image(str(reference), f'{reference.name}@sha256:1', ('x',), size_bytes=7)
+        marks = tuple(mark for login in keyring.logins(reference.name) for mark in login.marks)
+        self.here[str(reference)] = Image(
+            str(reference), f'{reference.name}@sha256:1', ('x',), size_bytes=7, logins=marks
+        )
         return self.here[str(reference)]
 
 
@@ -86,7 +91,7 @@ def test_an_image_is_pulled_once_for_all_pods_that_want_it_at_the_same_time(make
     node.run(script)
     took = 'Successfully pulled image "app:1" in 5s (5s including waiting). Image size: 7 bytes.'
     assert said(node, 'r') == ['Pulling image "app:1"', took]
-    assert said(node, 'later') == ['Container image "app:1" already present on machine']
+    assert said(node, 'later') == [f'Container image "app:1" {PRESENT}']
     assert registry.pulls == ['docker.io/library/app:1']
     assert node.status('p')['containerStatuses'][0]['imageID'] == 'docker.io/library/app@sha256:1'
 
@@ -181,7 +186,7 @@ def test_where_the_catalogue_comes_first_only_unknown_names_are_pulled(make_node
         await asyncio.sleep(10)
 
     node.run(script)
-    assert said(node) == ['Container image "nginx" already present on machine']
+    assert said(node) == [f'Container image "nginx" {PRESENT}']
     assert registry.pulls == ['ghcr.io/me/app:latest']
 
 
@@ -251,3 +256,76 @@ def test_an_image_is_in_use_before_its_container_starts_and_unknown_before_recov
         assert node.manager.images_in_use() == {'docker.io/library/app@sha256:1'}
 
     node.run(script)
+
+
+def mounting(reference, policy='Always', *names):
+    containers = [
+        {**pod('busybox')['containers'][0], 'name': n, 'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}
+        for n in names or 'c'
+    ]
+    return {
+        'containers': containers,
+        'volumes': [{'name': 'v', 'image': {'reference': reference, 'pullPolicy': policy}}],
+    }
+
+
+def test_the_image_of_a_volume_is_pulled_once_for_its_pod_is_no_stand_in_and_stays_in_use(make_node):
+    registry = FakeRegistry()
+    node = make_node(registry, 'catalogue', 'registry')
+
+    async def script():
+        node.create('p', {'run-for': '2'}, **mounting('nginx', 'Always', 'a', 'b'))
+        await asyncio.sleep(8)
+        assert 'docker.io/library/nginx@sha256:1' in node.workers.images_in_use()
+
+    node.run(script)
+    assert registry.pulls == ['docker.io/library/nginx:latest']
+    assert [round(at) for at, *_ in node.heard('p', 'Started')] == [5, 5, 7, 7]
+
+
+@pytest.mark.parametrize(
+    ('reference', 'policy', 'reason'),
+    [
+        ('app:1', 'Never', 'ErrImageNeverPull'),
+        ('app:1', 'Always', 'ImagePullBackOff'),
+        ('venv:/r.txt', 'Always', 'InvalidImageName'),
+    ],
+)
+def test_a_container_waits_for_the_image_of_its_volume(make_node, reference, policy, reason):
+    node = make_node(FakeRegistry(1.0, RegistryRefused('not found')), 'catalogue', 'registry')
+
+    async def script():
+        node.create('p', **mounting(reference, policy))
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert waiting(node)['reason'] == reason
+
+
+@pytest.mark.parametrize(('release', 'refused'), [('1.34', []), ('1.35', ['none', 'other'])])
+def test_an_image_that_a_pods_login_has_pulled_needs_that_login_or_its_secret(tmp_path, release, refused):
+    node = VirtualNode(tmp_path, gates=gates_of(release), registry=FakeRegistry(1.0), sources=('registry',))
+
+    def run_with(name, secret, password, policy='Never'):
+        config = json.dumps({'docker.io': {'username': 'me', 'password': password}})
+        node.objects[f'secrets/default/{secret}'] = {
+            'metadata': {'name': secret, 'uid': secret}, 'type': 'kubernetes.io/dockercfg',
+            'data': {'.dockercfg': base64.b64encode(config.encode()).decode()},
+        }  # fmt: skip
+        node.create(name, {'run-for': '4'}, imagePullSecrets=[{'name': secret}], **pod(imagePullPolicy=policy))
+
+    async def script():
+        run_with('first', 'a', 'one', 'IfNotPresent')
+        await asyncio.sleep(2)
+        run_with('copy', 'b', 'one')
+        run_with('rotated', 'a', 'two')
+        run_with('other', 'c', 'two')
+        node.create('none', **pod(imagePullPolicy='Never'))
+        await asyncio.sleep(1)
+        node.objects.clear()  # containers that have had the image restart without their Secrets
+        await asyncio.sleep(4)
+
+    node.run(script)
+    names = ('copy', 'first', 'none', 'other', 'rotated')
+    assert [name for name in names if waiting(node, name).get('reason') == 'ErrImageNeverPull'] == refused
+    assert node.status('copy')['containerStatuses'][0]['restartCount'] == 1

@@ -6,10 +6,14 @@ import asyncio
 
 import pytest
 
+from kcore.features.gates import gates_of
 from kctl.testing.rig import VirtualNode
+from knode.pods.environment import Downward, resource_value
 from knode.pods.model import Start
 from knode.pods.plan import decide
+from knode.pods.resources import memory_limit, oom_score
 from knode.pods.status import obsolete
+from knode.pods.watchdog import Watchdog
 
 
 @pytest.fixture
@@ -149,3 +153,131 @@ def test_a_condition_that_does_not_hold_any_more_is_taken_out_of_the_api():
     pod = {'status': {'conditions': [{'type': 'Ready'}, {'type': 'PodResizePending'}, {'type': 'example.com/mine'}]}}
     assert obsolete(pod, {'conditions': [{'type': 'Ready'}]}) == ['PodResizePending']
     assert obsolete(pod, {'conditions': [{'type': 'PodResizePending'}]}) == []
+
+
+def change(node, name, **spec):
+    """Write the next generation of a pod."""
+    pod = node.pods[f'default/{name}']
+    meta = {**pod['metadata'], 'generation': pod['metadata'].get('generation', 1) + 1}
+    node.write({**pod, 'metadata': meta, 'spec': {**pod['spec'], **spec}})
+
+
+def limited(memory, name='c', **more):
+    return {'name': name, 'image': 'busybox', 'resources': {'limits': {'memory': memory}}, **more}
+
+
+@pytest.mark.parametrize(
+    ('spec', 'whose'),
+    [
+        (lambda most: {'containers': [limited(most)]}, 'container "c"'),
+        (lambda most: {'resources': limited(most)['resources']}, 'pod'),
+    ],
+)
+def test_a_memory_limit_is_lowered_only_when_the_usage_is_below_it(node, spec, whose):
+    async def script():
+        pod = node.create('p', {'memory': '48Mi'}, **spec('64Mi'))
+        await asyncio.sleep(5)
+        change(node, 'p', **spec('32Mi'))
+        await asyncio.sleep(5)
+        change(node, 'p', activeDeadlineSeconds=1000)
+        await Watchdog(node.env, node.workers.states).look()
+        await asyncio.sleep(1)
+        status = node.status('p')
+        [stuck] = [c for c in status['conditions'] if c['type'] == 'PodResizeInProgress']
+        assert f'set {whose} memory limit ({32 << 20}) below current usage ({48 << 20})' in stuck['message']
+        assert (stuck['reason'], stuck['observedGeneration'], status['observedGeneration']) == ('Error', 2, 3)
+        assert status['resources'] == {'limits': {'memory': '64Mi'}}
+        node.drivers['process'].reannotate(pod['metadata']['uid'], {'simulated.kubeling.dev/memory': '16Mi'})
+        await asyncio.sleep(6)
+
+    node.run(script)
+    status = node.status('p')
+    assert (status['resources'], status['containerStatuses'][0]['restartCount']) == ({'limits': {'memory': '32Mi'}}, 0)
+    assert [reason for _, _, reason, _ in node.events if 'Resize' in reason] == [
+        'ResizeStarted',
+        'ResizeError',
+        'ResizeCompleted',
+    ]
+
+
+def test_a_pods_own_resize_waits_for_room_and_restarts_only_containers_that_inherit_its_limit(node):
+    policy = {'resizePolicy': [{'resourceName': 'memory', 'restartPolicy': 'RestartContainer'}]}
+    containers = [limited('64Mi', 'own', **policy), {'name': 'inherits', 'image': 'busybox', **policy}]
+    small, large = ({'requests': {'cpu': cpu}, 'limits': {'memory': most}} for cpu, most in (('1', '1G'), ('3', '2G')))
+
+    async def script():
+        node.create('p', containers=containers, resources=small)
+        node.create('other', {'run-for': '20'}, containers=asks('2'), restartPolicy='Never')
+        await asyncio.sleep(5)
+        change(node, 'p', resources=large)
+        await asyncio.sleep(5)
+        assert (node.status('p')['resources'], node.status('p')['allocatedResources']) == (small, {'cpu': '1'})
+        await asyncio.sleep(20)
+
+    node.run(script)
+    status = node.status('p')
+    assert (status['resources'], status['allocatedResources']) == (large, {'cpu': '3'})
+    assert [s['restartCount'] for s in status['containerStatuses']] == [0, 1]
+
+
+def test_a_running_init_container_is_resized(node):
+    async def script():
+        node.create('p', {'run-for.i': '60'}, initContainers=[limited('64Mi', 'i')])
+        await asyncio.sleep(5)
+        change(node, 'p', initContainers=[limited('96Mi', 'i')])
+        await asyncio.sleep(5)
+
+    node.run(script)
+    [shown] = node.status('p')['initContainerStatuses']
+    assert (shown['resources'], shown['restartCount'], shown['started']) == ({'limits': {'memory': '96Mi'}}, 0, True)
+
+
+@pytest.mark.parametrize(('priority', 'winner'), [(0, 'early'), (5, 'late')])
+def test_waiting_resizes_get_room_by_priority_and_then_by_waiting_time(node, priority, winner):
+    async def script():
+        node.create('late', containers=asks('1'), priority=priority)
+        node.create('early', containers=asks('1'))
+        node.create('other', {'run-for': '20'}, containers=asks('2'), restartPolicy='Never')
+        for name in ('early', 'late'):
+            await asyncio.sleep(5)
+            node.resize(name, requests={'cpu': '3'})
+        await asyncio.sleep(20)
+
+    node.run(script)
+    assert [name for name in ('early', 'late') if resizes(node, name) == ({}, '3')] == [winner]
+
+
+SUMMARY = '{"containers":[{"name":"c","resources":{"requests":{"cpu":"2"}}}]'
+
+
+@pytest.mark.parametrize(
+    ('release', 'fields', 'events'),
+    [
+        ('1.33', [], []),
+        ('1.34', ['observedGeneration'], [f'Pod resize completed: {SUMMARY}}}']),
+        ('1.36', ['observedGeneration', 'resources', 'allocatedResources'],
+         [f'Pod resize {step}: {SUMMARY},"generation":2}}' for step in ('started', 'completed')]),
+    ],
+)  # fmt: skip
+def test_a_resize_is_reported_as_in_the_clusters_release(tmp_path, release, fields, events):
+    node = VirtualNode(tmp_path, gates=gates_of(release))
+
+    async def script():
+        node.create('p', containers=asks('1'))
+        await asyncio.sleep(5)
+        change(node, 'p', containers=asks('2'))
+        await asyncio.sleep(5)
+
+    node.run(script)
+    status = node.status('p')
+    assert [field for field in ('observedGeneration', 'resources', 'allocatedResources') if field in status] == fields
+    assert {c.get('observedGeneration') for c in status['conditions']} == {2 if fields else None}
+    assert [text for *_, text in node.heard('p', 'ResizeStarted', 'ResizeCompleted')] == events
+
+
+def test_containers_without_resources_of_their_own_get_those_of_their_pod(make_pod):
+    pod = make_pod(containers=[{'name': 'a'}, {'name': 'b'}], resources={'limits': {'memory': '1Gi'}})
+    facts = Downward('', '', '', {'cpu': '4', 'memory': '4Gi'})
+    limits = [resource_value(pod, {}, {'resource': f'limits.{name}'}, facts) for name in ('memory', 'cpu')]
+    assert (limits, memory_limit(pod['spec'])) == ([str(1 << 30), '4'], 1 << 30)
+    assert oom_score(pod, {'name': 'a'}, facts.allocatable, 'Burstable') == 875

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from knode.pods.resources import limits_of, oom_score, qos_class, requests, rlimits
-from knode.pods.watchdog import suspects
+from knode.pods.sizes import suspects
 
 MI = 1 << 20
 
@@ -91,5 +91,5 @@ def test_the_watchdog_picks_the_containers_that_are_over_a_memory_limit(make_rec
         'resources': {'limits': pod_limit},
     }
     running = {n: make_record(n) for n in ('a', 'b')}
-    found = suspects({'spec': spec}, running, {i: n * MI for i, n in used.items()})
+    found = suspects(spec, running, {i: n * MI for i, n in used.items()})
     assert [(r.name, most // MI) for r, most in found] == expected

@@ -6,8 +6,19 @@ import asyncio
 from datetime import UTC, datetime
 
 import pytest
+import yaml
 
-from knode.pods.static.manifest import MANIFEST_BYTES_MAX, ManifestError, is_mirror, is_static, mirror_of, static_pod
+from kclient.release import Release
+from kcore.features.gates import gates_of
+from knode.pods.static.manifest import (
+    MANIFEST_BYTES_MAX,
+    ManifestError,
+    check_references,
+    is_mirror,
+    is_static,
+    mirror_of,
+    static_pod,
+)
 from knode.pods.static.source import StaticSource
 from tests.support.waiting import WITHIN_S
 
@@ -136,3 +147,32 @@ async def test_an_ignored_file_is_reported_once_as_an_event(env, tmp_path):
 def test_a_manifest_is_read_as_kubectl_reads_it():
     pod = static_pod(WEB.replace(b'busybox', b'busybox, args: [12:30:45, =, 2026-01-02]'), '/m/x', 'n', NOW)
     assert pod['spec']['containers'][0]['args'] == ['12:30:45', '=', '2026-01-02']
+
+
+@pytest.mark.parametrize(
+    ('spec', 'error'),
+    [
+        ({'serviceAccountName': 'a'}, 'may not reference serviceaccounts'),
+        ({'imagePullSecrets': [{'name': 's'}]}, 'may not reference secrets'),
+        ({'initContainers': [{'envFrom': [{'configMapRef': {'name': 'm'}}]}]}, 'may not reference configmaps'),
+        ({'volumes': [{'projected': {'sources': [{'clusterTrustBundle': {'name': 'b'}}]}}]}, 'clustertrustbundles'),
+        ({'volumes': ['text']}, 'malformed'),
+    ],
+)
+def test_a_reference_to_an_api_object_is_found_in_a_manifest(spec, error):
+    with pytest.raises(ManifestError, match=error):
+        check_references({'spec': spec})
+
+
+@pytest.mark.parametrize(('minor', 'names'), [('1.33', ['bad-n', 'web-n']), ('1.34', ['web-n'])])
+async def test_a_static_pod_that_refers_to_an_api_object_is_ignored(env, tmp_path, minor, names):
+    told, release, bad = Told(), Release(), yaml.safe_load(WEB.replace(b'name: web', b'name: bad'))
+    release.set(gates_of(minor))
+    bad['spec']['serviceAccountName'] = 'a'
+    (tmp_path / 'bad.yaml').write_text(yaml.safe_dump(bad))
+    (tmp_path / 'web.yaml').write_bytes(WEB)
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn, release=release).run())
+        assert await told.next() == names
+        following.cancel()
+    assert len(told.events) == 2 - len(names)

@@ -9,6 +9,7 @@ from knode.pods.volumes.types.content import CONTENT_KINDS, content
 from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
 from knode.pods.volumes.types.host_path import host_path
+from knode.pods.volumes.types.image import image
 from knode.pods.volumes.types.volume import Volume
 
 TYPES: dict[str, Callable[[Volume], Awaitable[None]]] = {
@@ -18,5 +19,6 @@ TYPES: dict[str, Callable[[Volume], Awaitable[None]]] = {
     'persistentVolumeClaim': claim,
     'ephemeral': claim,
     'csi': csi,
+    'image': image,
 }
 """The set-up function of each type. Each is idempotent, and raises VolumeError or OSError with the FailedMount text."""

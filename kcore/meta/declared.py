@@ -1,0 +1,43 @@
+"""The features that nodes list in `status.declaredFeatures`, and those that a pod needs of its node.
+
+Source: component-helpers/nodedeclaredfeatures/features. Each feature has the name of its gate.
+"""
+
+from __future__ import annotations
+
+from kcore.features.gates import Gates
+from kcore.meta.objects import Obj, spec_of
+from kcore.meta.restarts import can_restart_all
+
+WEBSOCKETS = 'ExtendWebSocketsToKubelet'
+POD_RESIZE = 'InPlacePodLevelResourcesVerticalScaling'
+INIT_RESIZE = 'InPlacePodVerticalScalingInitContainers'
+RESTART_ALL = 'RestartAllContainersOnContainerExits'
+
+
+def declared(gates: Gates) -> list[str]:
+    """The features of a node, sorted."""
+    features = (WEBSOCKETS, POD_RESIZE, INIT_RESIZE, RESTART_ALL) if gates.is_open('NodeDeclaredFeatures') else ()
+    return [name for name in features if gates.is_open(name)]
+
+
+def needed(pod: Obj, gates: Gates) -> frozenset[str]:
+    """The features that a node needs to get this pod."""
+    return frozenset({RESTART_ALL} if gates.is_open('NodeDeclaredFeatures') and can_restart_all(spec_of(pod)) else ())
+
+
+def needed_to_update(old: Obj, new: Obj, gates: Gates) -> frozenset[str]:
+    """The features that a pod's node needs to follow this change."""
+    if not gates.is_open('NodeDeclaredFeatures'):
+        return frozenset()
+    before, after = spec_of(old), spec_of(new)
+    inits = zip(before.get('initContainers') or (), after.get('initContainers') or (), strict=False)
+    changes = {
+        POD_RESIZE: _is_resized(before, after),
+        INIT_RESIZE: any(_is_resized(a, b) for a, b in inits if a.get('restartPolicy') != 'Always'),
+    }
+    return frozenset(name for name, changed in changes.items() if changed)
+
+
+def _is_resized(before: Obj, after: Obj) -> bool:
+    return (before.get('resources') or {}) != (after.get('resources') or {})

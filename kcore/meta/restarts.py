@@ -1,0 +1,31 @@
+"""Whether a container is restarted: by its rules, its own policy, or its pod's. Source: pkg/api/v1/pod/util.go."""
+
+from __future__ import annotations
+
+from kcore.meta.objects import Obj
+
+RESTART_ALL = 'RestartAllContainers'
+
+
+def restart_policy(spec: Obj, container: Obj) -> str:
+    return str(container.get('restartPolicy') or spec.get('restartPolicy') or 'Always')
+
+
+def rule_action(container: Obj, exit_code: int) -> str:
+    """The action of the container's first rule that matches the exit code; empty if none does."""
+    for rule in container.get('restartPolicyRules') or ():
+        codes = rule.get('exitCodes') or {}
+        if codes.get('operator') == ('In' if exit_code in (codes.get('values') or ()) else 'NotIn'):
+            return str(rule.get('action', ''))
+    return ''
+
+
+def should_restart(spec: Obj, container: Obj, exit_code: int) -> bool:
+    policy = restart_policy(spec, container)
+    return policy == 'Always' or (policy == 'OnFailure' and exit_code != 0) or bool(rule_action(container, exit_code))
+
+
+def can_restart_all(spec: Obj) -> bool:
+    """Whether a container has a rule that restarts all containers of the pod."""
+    containers = (*(spec.get('initContainers') or ()), *(spec.get('containers') or ()))
+    return any(rule.get('action') == RESTART_ALL for c in containers for rule in c.get('restartPolicyRules') or ())
