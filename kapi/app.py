@@ -3,30 +3,36 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import ssl
 import zlib
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import NoReturn
+from typing import NoReturn, TypeVar
 
 import structlog
 from aiohttp import web
 
 from kapi.config import ApiConfig
 from kapi.loops import endpoints
+from kapi.loops.release import next_choice
+from kapi.release import record
 from kapi.schemas.builtin import definitions
 from kapi.server.connection import HEAD_BYTES_MAX
 from kapi.server.listener import Door, Listener
 from kapi.server.service import ApiServer
-from kapi.storage.base import StorageError, StorageUnavailable
+from kapi.storage.base import Storage, StorageError, StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, encrypted
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.config import split_address
 from kcore.env import Env
-from kcore.features.gates import Gates, gates_of
+from kcore.features.choice import Choice, Wish, load
+from kcore.features.gates import Gates
 from kcore.network.tls import Identity
 from kcore.process import Ready
 
+T = TypeVar('T')
 log = structlog.get_logger('kapi')
 
 SHUTDOWN_S = 2.0
@@ -51,25 +57,52 @@ def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
 async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises OSError when the address is taken or a certificate cannot be read."""
     tls = tls_context(config, env)
-    _load_schemas(gates_of(config.kubernetes_version))
     try:
         driver = open_storage(config.storage, env)
     except ValueError as e:
         raise tasks.BadSetting(f'--storage: {e}') from None
     storage = encrypted(driver, config.encryption_key_file, env)
-    server = ApiServer(config, env, storage)
+    server = _build(config, env, storage, _expected(config, env))  # while the store elects its leader
     try:
-        await _start_cache(server)
-        async with asyncio.TaskGroup() as group:
-            tasks.start_essential(group, 'watch cache', server.cache.run())
-            await _bootstrap(server)
-            if isinstance(storage, EncryptedStorage):
-                tasks.start_restarting(group, 'reseal secrets', partial(_keep_sealed, storage), env)
-            for name, background in server.background().items():
-                tasks.start_restarting(group, name, background, env)
-            await _serve(server, tls, ready)
+        await _patiently(storage.start)
+        choice = await _patiently(lambda: record.settle(storage, config, env.disk))
+        while True:
+            if choice != server.choice:
+                await server.close(keep_storage=True)
+                gc.unfreeze()  # the objects of that server
+                server = _build(server.config, env, storage, choice)
+            record.note(choice, config, env.disk)
+            choice = await _run_server(server, storage, tls, ready)
+            log.info('the cluster has moved', to=str(choice))
     finally:
         await server.close()
+
+
+async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, ready: Ready) -> Choice:
+    """Serve until the cluster's choice changes, and return the new one."""
+    await _patiently(server.cache.load)
+    async with asyncio.TaskGroup() as group:
+        running = [tasks.start_essential(group, 'watch cache', server.cache.run())]
+        await _bootstrap(server)
+        loops = server.background()
+        if isinstance(storage, EncryptedStorage):
+            loops['reseal secrets'] = partial(_keep_sealed, storage)
+        running += [tasks.start_restarting(group, name, loop, server.env) for name, loop in loops.items()]
+        choice = await _serve(server, tls, ready)
+        for task in running:
+            task.cancel()
+    return choice
+
+
+def _expected(config: ApiConfig, env: Env) -> Choice:
+    """The choice that the store will probably have."""
+    noted = load(env.disk, config.release_file, Choice) if config.release_file else None
+    return noted or Choice.of(Wish(config.kubernetes_version))
+
+
+def _build(config: ApiConfig, env: Env, storage: Storage, choice: Choice) -> ApiServer:
+    _load_schemas(choice.gates)
+    return ApiServer(config, env, storage, choice)
 
 
 def _load_schemas(gates: Gates) -> None:
@@ -81,10 +114,11 @@ def _load_schemas(gates: Gates) -> None:
         raise tasks.BadSetting(why) from e
 
 
-async def _start_cache(server: ApiServer) -> None:
+async def _patiently(step: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a step until the storage is reached."""
     while True:
         try:
-            return await server.cache.start()
+            return await step()
         except StorageUnavailable as e:
             log.info('storage was not reached yet', err=str(e))
             await asyncio.sleep(STORAGE_RETRY_S)
@@ -113,7 +147,7 @@ async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
             await asyncio.sleep(STORAGE_RETRY_S)
 
 
-async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> NoReturn:
+async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice:
     config = server.config
     low_level = Listener(
         server.handle, max_line_size=HEAD_BYTES_MAX, max_field_size=HEADER_BYTES_MAX, turns=server.fairness.turns,
@@ -124,16 +158,20 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> NoRetu
     door = Door(low_level, tls, server.fairness.turns)
     try:
         port = await door.open(server.env.net, host, port, shared=config.permit_port_sharing)
+        bound = f'{config.listen.rpartition(":")[0]}:{port}'
+        server.config = config.model_copy(update={'listen': bound})  # the next server of this process keeps the port
         address = config.advertise or f'{host}:{port}'
         async with asyncio.TaskGroup() as group:
-            tasks.start_essential(group, 'door', door.run())
+            accepting = tasks.start_essential(group, 'door', door.run())
             log.info('serving', address=address, rv=server.cache.revision)
             ready()
+            listed = tasks.start_essential(group, 'endpoints', endpoints.keep(server.own, address))
             try:
-                await endpoints.keep(server.own, address)
+                return await next_choice(server.cache, server.choice)
             finally:
+                listed.cancel()
                 await endpoints.leave(server.own, address)
-        raise AssertionError('unreachable')
+                accepting.cancel()
     finally:
         server.cache.end_watches()
         await runner.cleanup()

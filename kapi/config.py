@@ -78,8 +78,14 @@ class ApiConfig(Config):
         (), description='Admission plugins to enable in addition to the defaults.'
     )
     disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
-    kubernetes_version: str = Field('', description='Release of Kubernetes to serve, such as 1.35.')
-    feature_gates: tuple[str, ...] = Field((), description='Name=true and Name=false pairs; see docs/releases.md.')
+    kubernetes_version: str = Field(
+        '', description="Release of Kubernetes, such as 1.35; default: the cluster's, or else the newest."
+    )
+    feature_gates: tuple[str, ...] = Field((), description="Name=true and Name=false pairs; default: the cluster's.")
+    runtime_config: tuple[str, ...] = Field(
+        (), description="APIs to turn on or off, such as batch/v1=false; default: the cluster's."
+    )
+    release_file: Path | None = Field(None, description='File through which kctl reads and changes these three.')
     machine_programs: MachinePrograms = Field(
         'allow', description='Whether pods may have host:, py:// and venv: images.'
     )

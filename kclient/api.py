@@ -21,6 +21,7 @@ from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
 from kclient.release import Release
 from kclient.transport import READS, WATCHES, Call, HttpTransport, Observer
 from kcore.env import Env
+from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.gvk import BadNameError, Resource
 from kcore.meta.objects import Obj
 from kcore.turns import Turns
@@ -269,6 +270,7 @@ class Client:
         try:
             if response.status >= 400:
                 raise await _error(response)
+            self.release.hear(response.headers.get(RELEASE_HEADER))
             async for line in _frames(response):
                 frame = orjson.loads(line)
                 yield WatchEvent(frame['type'], frame['object'])

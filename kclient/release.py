@@ -1,10 +1,15 @@
-"""The release and the gates of the cluster that a client talks to."""
+"""The release and the gates of the cluster that a client talks to.
+
+An API server names them in a header of `/version` and of each watch. It ends all watches when they change, so a client
+that watches anything stays current without a request of its own.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 
-from kcore.features.gates import DEFAULT, Gates
+from kcore.features.gates import DEFAULT, Gates, announced
 
 
 class Release:
@@ -13,13 +18,30 @@ class Release:
     def __init__(self) -> None:
         self.gates: Gates = DEFAULT
         """The cluster's gates. They change when the cluster moves to another release."""
-        self.is_known = False
+        self.known = asyncio.Event()
+        """Set once `gates` are no guess."""
         self._listeners: list[Callable[[], object]] = []
 
     def set(self, gates: Gates) -> None:
-        before, self.gates, self.is_known = self.gates, gates, True
-        for listener in self._listeners if gates != before else ():
+        before, self.gates = self.gates, gates
+        self.known.set()
+        for listener in [*self._listeners] if gates != before else ():
             listener()
+
+    def hear(self, header: str | None) -> None:
+        """Take the header of an answer. A server that sends none is older than the header, and serves 1.33."""
+        if header is not None or not self.known.is_set():
+            self.set(announced(header or ''))
 
     def on_change(self, listener: Callable[[], object]) -> None:
         self._listeners.append(listener)
+
+    async def changed(self, since: Gates) -> None:
+        """Return when the gates differ from `since`."""
+        event = asyncio.Event()
+        self._listeners.append(event.set)
+        try:
+            if self.gates == since:
+                await event.wait()
+        finally:
+            self._listeners.remove(event.set)

@@ -15,6 +15,7 @@ from kclient.api import Client
 from kclient.discovery import discover
 from kclient.election import LeaderElector
 from kclient.errors import ClientError
+from kclient.following import following
 from kclient.kubeconfig import load
 from kcontrol.config import ControlConfig
 from kcontrol.controller import Controller, Loop
@@ -56,6 +57,7 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
         Client(scheduler_config, env, user_agent=agent.format('scheduler'), observe=seen) as scheduler_client,
         asyncio.TaskGroup() as group,
     ):
+        manager.metrics.release = client.release
         if config.http is not None:
             await serve_health(group, config.http, env, manager)
         if chosen:
@@ -113,7 +115,7 @@ class Manager:
             finally:
                 self.runner = None
 
-        await elector.run(self._counted(MANAGER_LEASE, lead))
+        await elector.run(self._counted(MANAGER_LEASE, lambda: following(client, lead)))
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)
@@ -124,7 +126,7 @@ class Manager:
                 guarded, self._env, policy=self._policy, metrics=self.metrics, host=self._config.identity
             )
 
-        await elector.run(self._counted(SCHEDULER_LEASE, lead))
+        await elector.run(self._counted(SCHEDULER_LEASE, lambda: following(client, lead)))
 
     def _elector(self, client: Client, lease: str) -> LeaderElector:
         elector = LeaderElector(

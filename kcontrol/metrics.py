@@ -11,6 +11,7 @@ from prometheus_client.registry import Collector
 
 from kclient.metrics import RequestMetrics
 from kclient.queue import WorkQueue
+from kclient.release import Release
 from kcontrol.figures import Figures
 from kcore.meta.objects import Obj, get_path, namespace_of
 from kcore.metrics import CollectorRegistry, describe_process
@@ -123,7 +124,8 @@ class Metrics:
         self._queues, self._pending, self._volumes = _Queues(), _Pending(), _Volumes()
         for collector in (self._queues, self._pending, self._volumes):
             self.registry.register(collector)
-        describe_process(self.registry)
+        self.release = Release()
+        describe_process(self.registry, lambda: self.release.gates)
         self.figures = Figures(self.registry)
         """What single controllers and the scheduler count."""
         self._reconciles = Counter(

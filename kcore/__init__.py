@@ -16,5 +16,12 @@ from kcore.released import MOVED, Finder
 sys.meta_path.append(Finder(MOVED))
 
 __version__ = '0.2.1'
-KUBERNETES = '1.33.1'
-"""The release of Kubernetes whose API is served and spoken."""
+
+
+def __getattr__(name: str) -> str:
+    """`KUBERNETES` is the version of a new cluster. A pod's shim imports this file, and has no use for the table."""
+    if name != 'KUBERNETES':
+        raise AttributeError(f'module {__name__!r} has no attribute {name!r}')
+    from kcore.features.table import NEWEST, RELEASES  # noqa: PLC0415
+
+    return RELEASES[NEWEST]

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from prometheus_client import CollectorRegistry, Gauge, PlatformCollector, ProcessCollector
-from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
+from collections.abc import Callable, Iterator
 
-from kcore import KUBERNETES
+from prometheus_client import CollectorRegistry, PlatformCollector, ProcessCollector
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
+from prometheus_client.registry import Collector
+
+from kcore.features.gates import DEFAULT, Gates
+from kcore.features.table import GATES
 
 __all__ = ['CONTENT_TYPE', 'CollectorRegistry', 'describe_process', 'render']
 
@@ -17,11 +22,22 @@ def render(registry: CollectorRegistry) -> bytes:
     return generate_latest(registry)
 
 
-def describe_process(registry: CollectorRegistry) -> None:
-    """Add what every Kubernetes component exports: `process_*` and `kubernetes_build_info`."""
+def describe_process(registry: CollectorRegistry, gates: Callable[[], Gates] = lambda: DEFAULT) -> None:
+    """Add what every Kubernetes component exports: `process_*`, the version and the feature gates."""
     ProcessCollector(registry=registry)
     PlatformCollector(registry=registry)
-    major, minor, _ = KUBERNETES.split('.', 2)
-    labels = ('git_version', 'major', 'minor')
-    build = Gauge('kubernetes_build_info', 'The Kubernetes version that is served.', labels, registry=registry)
-    build.labels(f'v{KUBERNETES}', major, minor).set(1)
+    registry.register(_Release(gates))
+
+
+class _Release(Collector):
+    def __init__(self, gates: Callable[[], Gates]) -> None:
+        self._gates = gates
+
+    def collect(self) -> Iterator[Metric]:
+        gates, labels = self._gates(), ('git_version', 'major', 'minor')
+        build = GaugeMetricFamily('kubernetes_build_info', 'The Kubernetes version that is served.', labels=labels)
+        build.add_metric((f'v{gates.version}', '1', str(gates.minor)), 1)
+        enabled = GaugeMetricFamily('kubernetes_feature_enabled', '1 for an open feature gate.', labels=('name',))
+        for name in GATES:
+            enabled.add_metric((name,), gates.is_open(name))
+        yield from (build, enabled)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import gc
 import os
 from collections.abc import Awaitable, Callable
@@ -36,6 +37,7 @@ def main(component: str, run: Run[C], config: C, *, ready: Ready = lambda: None)
     if config.latency_critical:
         prefer_latency()
 
+    @functools.cache  # a component that starts again inside its process reports again
     def serving() -> None:
         gc.freeze()  # modules, schemas and the objects read first stay; the collector need not look at them again
         ready()

@@ -7,6 +7,7 @@ With an old pytest or pluggy it leaves out its hooks around tests, and its fixtu
 
 from __future__ import annotations
 
+import argparse
 import inspect
 import os
 import shlex
@@ -46,6 +47,19 @@ def moment(text: str) -> datetime:
     return datetime.fromisoformat(text).astimezone(UTC)
 
 
+def releases(text: str) -> tuple[str, ...]:
+    """Parse a list of releases of Kubernetes."""
+    from kcore.features.gates import gates_of  # noqa: PLC0415
+    from kcore.features.table import RELEASES  # noqa: PLC0415
+    from kcore.tasks import BadSetting  # noqa: PLC0415
+
+    try:
+        named = RELEASES.values() if text == 'all' else text.split(',')
+        return tuple(dict.fromkeys(gates_of(name).release for name in named))
+    except BadSetting as e:
+        raise argparse.ArgumentTypeError(str(e).partition(': ')[2]) from None
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup('kubeling')
     group.addoption('--kubeling-seed', type=int, metavar='N', help='Seed of test clusters; default: random.')
@@ -56,6 +70,19 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         '--kubeling-pod-network', choices=('loopback', 'private'), help='Default pod network of the fixtures.'
     )
+    group.addoption(
+        '--kubeling-kubernetes', type=releases, metavar='1.NN,...', default=(),
+        help='Run each test that uses a cluster fixture on these releases of Kubernetes, or on "all".',
+    )  # fmt: skip
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    chosen = metafunc.config.getoption('kubeling_kubernetes')
+    pinned = any(
+        {'kubernetes', 'snapshot'} & mark.kwargs.keys() for mark in metafunc.definition.iter_markers('kubeling')
+    )
+    if len(chosen) > 1 and 'kubeling_kubernetes' in metafunc.fixturenames and not pinned:
+        metafunc.parametrize('kubeling_kubernetes', chosen, indirect=True, scope='session')
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -87,6 +114,12 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 @pytest.fixture(scope='session')
+def kubeling_kubernetes(request: pytest.FixtureRequest) -> str:
+    """The release of `--kubeling-kubernetes` on which this test runs; empty without the option."""
+    return str(getattr(request, 'param', next(iter(request.config.getoption('kubeling_kubernetes')), '')))
+
+
+@pytest.fixture(scope='session')
 def local_cluster(_kubeling_processes: Any) -> Any:
     """A cluster of separate processes with one node, for the whole run; see `local_cluster.kubeconfig`."""
     return _kubeling_processes
@@ -99,9 +132,10 @@ def kubeling(_kubeling_processes: Any) -> Any:
 
 
 @pytest.fixture(scope='session')
-def _kubeling_processes(pytestconfig: pytest.Config) -> Iterator[Any]:
+def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -> Iterator[Any]:
     """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
-    with _testing().local_cluster(pod_network=pytestconfig.getoption('kubeling_pod_network') or 'loopback') as made:
+    network = pytestconfig.getoption('kubeling_pod_network') or 'loopback'
+    with _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes) as made:
         yield made
 
 
@@ -112,23 +146,30 @@ def cluster_options() -> dict[str, Any]:
 
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest, _kubeling_runner: Any, cluster_options: dict[str, Any]) -> Iterator[Any]:
+def cluster(
+    request: pytest.FixtureRequest, _kubeling_runner: Any, cluster_options: dict[str, Any], kubeling_kubernetes: str
+) -> Iterator[Any]:
     """A new Kubernetes cluster for this test. `@pytest.mark.kubeling(nodes=3)` sets its options."""
     options = dict(cluster_options)
     for marker in reversed(list(request.node.iter_markers('kubeling'))):
         options |= marker.kwargs
-    yield from _entered(request, _kubeling_runner, options | getattr(request, 'param', {}))
+    yield from _entered(request, _kubeling_runner, options | getattr(request, 'param', {}), kubeling_kubernetes)
 
 
 @pytest.fixture(scope='session')
 def shared_cluster(
-    request: pytest.FixtureRequest, _kubeling_shared_runner: Any, cluster_options: dict[str, Any]
+    request: pytest.FixtureRequest,
+    _kubeling_shared_runner: Any,
+    cluster_options: dict[str, Any],
+    kubeling_kubernetes: str,
 ) -> Iterator[Any]:
     """One Kubernetes cluster for the whole run. Each test gets a new `shared_cluster.namespace`."""
-    yield from _entered(request, _kubeling_shared_runner, cluster_options)
+    yield from _entered(request, _kubeling_shared_runner, cluster_options, kubeling_kubernetes)
 
 
-def _entered(request: pytest.FixtureRequest, runner: Any, options: dict[str, Any]) -> Iterator[Any]:
+def _entered(request: pytest.FixtureRequest, runner: Any, options: dict[str, Any], release: str) -> Iterator[Any]:
+    if release and 'snapshot' not in options:
+        options = {'kubernetes': release, **options}
     if (pods := request.config.getoption('kubeling_pods')) and not options.keys() & {'time', 'snapshot'}:
         options = {'pods': pods, **options}
     if (network := request.config.getoption('kubeling_pod_network')) and 'snapshot' not in options:
@@ -275,6 +316,8 @@ def pytest_runtest_makereport(
         for name in ('pods', 'pod-network'):
             if value := item.config.getoption(f'--kubeling-{name}'):
                 words.append(f'--kubeling-{name}={value}')
+        if chosen := item.config.getoption('kubeling_kubernetes'):
+            words.append(f'--kubeling-kubernetes={",".join(chosen)}')
         add = getattr(report.longrepr, 'addsection', lambda *section: report.sections.append(section))
         add(title, f'replay: {shlex.join(words)}')
     return report

@@ -26,8 +26,9 @@ import psutil
 from kcore import imports
 from kcore.contracts.capabilities import NO_IMAGES
 from kcore.env import Env
+from kcore.features.choice import Wish
 from kcore.tasks import causes
-from kctl.local import cluster, clusters, environment, launch, lock, status, up
+from kctl.local import cluster, clusters, environment, launch, lock, release, status, up
 from kctl.local.layout import TEST_PORT_BASE, ClusterError, Layout
 from kctl.local.pods import kill_pods
 from kctl.local.processes import survivors
@@ -47,6 +48,7 @@ class Throwaway:
     """Arguments of `cluster.shape`."""
     logs: Path | None
     """The directory that gets a copy of the components' logs at the end."""
+    wish: Wish = field(default_factory=Wish)
     _env: Env = field(default_factory=Env.real)
 
     def __enter__(self) -> Throwaway:
@@ -97,7 +99,8 @@ class Throwaway:
     def _serve(self, peer: socket.socket) -> None:
         try:
             layout = cluster.shape(self._folder, self._env, port_base=TEST_PORT_BASE, **self.shape)
-            with _simulated(layout) if self.simulated else _processes(layout, self._env) as kubeconfig:
+            release.leave(layout, self.wish, self._env, new=True)
+            with _simulated(layout, self.wish) if self.simulated else _processes(layout, self._env) as kubeconfig:
                 peer.sendall(f'ready {kubeconfig}\n'.encode())
                 for line in peer.makefile():
                     with suppress(psutil.NoSuchProcess):
@@ -153,7 +156,7 @@ def _processes(layout: Layout, env: Env) -> Iterator[Path]:
 
 
 @contextmanager
-def _simulated(layout: Layout) -> Iterator[Path]:
+def _simulated(layout: Layout, wish: Wish) -> Iterator[Path]:
     with imports.quickly():
         from kctl.testing import Cluster  # noqa: PLC0415 — imports every component
 
@@ -162,9 +165,12 @@ def _simulated(layout: Layout) -> Iterator[Path]:
     logging.basicConfig(
         filename=layout.log('cluster'), level=logging.INFO, format='%(asctime)s %(name)s %(message)s', force=True
     )
-    ranges = {'api': {'service_cidr': layout.service_range}, 'manager': {'cluster_cidr': layout.pod_range}}
-    settings = ranges if layout.is_private else {}
-    with Cluster(nodes=layout.nodes, stores=layout.stores, time='real', settings=settings) as running:
+    api: dict[str, Any] = {'feature_gates': wish.feature_gates or (), 'runtime_config': wish.runtime_config or ()}
+    settings = {'api': api}
+    if layout.is_private:
+        api['service_cidr'], settings['manager'] = layout.service_range, {'cluster_cidr': layout.pod_range}
+    shape: dict[str, Any] = {'nodes': layout.nodes, 'stores': layout.stores, 'kubernetes': wish.release or ''}
+    with Cluster(time='real', settings=settings, **shape) as running:
         yield running.kubeconfig
 
 

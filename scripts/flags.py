@@ -1,4 +1,4 @@
-"""Write `docs/flags.md` from the components' settings, and `docs/kctl.md`: `python -m scripts.flags`."""
+"""Write `docs/flags.md` from the settings, `docs/kctl.md` and the tables of `docs/releases.md`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Literal, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from kctl.local.components import ENTRIES, Entry
-from scripts.generators import commands
+from scripts.generators import commands, gates
 
 COMMAND = 'python -m scripts.flags'
 PAGE = Path(__file__).resolve().parent.parent / 'docs' / 'flags.md'
@@ -74,3 +74,4 @@ def page() -> str:
 if __name__ == '__main__':
     PAGE.write_text(page())
     commands.PAGE.write_text(commands.page())
+    gates.PAGE.write_text(gates.page())

@@ -8,14 +8,14 @@ from typing import Literal, NamedTuple
 
 from kapi.registry.addresses import RANGES
 from kapi.storage.base import Event
-from kapi.storage.cache import MASTER_LEASES
+from kapi.storage.cache import MASTER_LEASES, RELEASE
 from kcore.meta.times import format_micro
 
 SECOND = 1_000_000
 FOREVER = 2**62
 NOTES = '/registry/historynotes/'
 LEASES = '/registry/coordination.k8s.io/leases/'
-UNRECORDED = ('/registry/events/', MASTER_LEASES, NOTES, RANGES)
+UNRECORDED = ('/registry/events/', MASTER_LEASES, NOTES, RANGES, RELEASE)
 REMARK, MILESTONE = '!', '@'
 """The prefixes before an object's key in the key of a remark about it, and of an item of the timeline."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

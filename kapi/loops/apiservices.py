@@ -120,9 +120,10 @@ class ApiServices:
         await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, o) for name, o in wanted.items()))
         for entry in list(entries.values()):
             name, labels = entry.obj['metadata']['name'], entry.obj['metadata'].get('labels') or {}
-            if labels.get(MANAGED) == 'true' and name not in wanted:
+            is_local = not spec_of(entry.obj).get('service')
+            if name not in wanted and labels.get(MANAGED) in ({'true', 'onstart'} if is_local else {'true'}):
                 await self._own.delete(KIND, entry.obj)
-            elif not spec_of(entry.obj).get('service') and not condition_is(entry.obj, 'Available'):
+            elif is_local and not condition_is(entry.obj, 'Available'):
                 await self._set(name, Health('True', 'Local', ALWAYS_AVAILABLE))
 
     # — remote groups —

@@ -43,7 +43,7 @@ async def _renew(own: OwnWrites, address: str) -> None:
     key = MASTER_LEASES + address
     # The value changes with every renewal, because an equal one would not be written and the key would expire.
     stamp = own.clock.wall().isoformat()
-    value = orjson.dumps({'metadata': {'name': address}, 'renewed': stamp})
+    value = orjson.dumps({'metadata': {'name': address}, 'renewed': stamp, 'release': own.gates.release})
 
     async def change(_: Versioned) -> bytes:
         return value

@@ -9,12 +9,13 @@ from kapi.registry.kind import Kind
 from kapi.server import helm
 from kapi.server.context import Context, Handler
 from kapi.server.discovery import unknown_path
-from kapi.server.handlers import history
+from kapi.server.handlers import history, release
 from kapi.server.handlers.aggregated import proxy
 from kapi.server.negotiation import PROTOBUF
 from kapi.server.nonresource import nonresource
 from kapi.server.respond import narrow_form
 from kapi.server.routes import COMPUTED, VERBS, subresource_of
+from kcore.features.choice import PATH as RELEASE_PATH
 from kcore.logql.model import API as LOKI_API
 from kcore.meta.names import path_segment
 
@@ -43,7 +44,7 @@ async def dispatch(ctx: Context) -> None:
         ctx.reply = await loki(ctx)
         return
     if not info.is_resource:
-        ctx.reply = await nonresource(ctx)
+        ctx.reply = await (release.route if info.path.startswith(RELEASE_PATH) else nonresource)(ctx)
         return
     kind = server.catalog.find(info.group, info.version, info.plural)
     if kind is None and '.' in info.group:
@@ -57,6 +58,8 @@ async def dispatch(ctx: Context) -> None:
         narrow_form(ctx, kind)
     if kind.deprecation:
         ctx.warnings.append(kind.deprecation)
+        if not kind.edition:
+            server.deprecated_uses.note(kind.resource, ctx.user.name, ctx.user_agent)
     handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)
     if info.name and (unsafe := path_segment(info.name)):
         raise BadRequest(f'Name parameter invalid: "{info.name}": {";".join(unsafe)}')

@@ -19,6 +19,7 @@ from kapi.flow.inflight import InFlight
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.storage.cache import Cache
 from kcore.buckets import Buckets
+from kcore.features.gates import Gates
 from kcore.meta.objects import condition_is, name_of
 from kcore.metrics import CollectorRegistry, describe_process
 
@@ -48,9 +49,9 @@ class Metrics(Collector):
     They are plain numbers, because the library's types take a lock each time.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, gates: Gates) -> None:
         self.registry = registry = CollectorRegistry()
-        describe_process(registry)
+        describe_process(registry, lambda: gates)
         self.terminations = Counter(
             'apiserver_request_terminations', 'Requests ended by flow control or their deadline.', (*LABELS, 'code'),
             registry=registry,

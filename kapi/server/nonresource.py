@@ -16,7 +16,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
 from kapi.server.negotiation import JSON, PLAIN, negotiate
-from kcore.features.gates import Gates
+from kcore.features.gates import HEADER, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.metrics import CONTENT_TYPE, render
@@ -32,7 +32,8 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     if ctx.raw.method not in {'GET', 'HEAD'}:
         raise MethodNotAllowed if _known(ctx, path) else unknown_path(path)
     if path == '/version':
-        return Reply(orjson.dumps(_version(ctx.server.gates), option=orjson.OPT_INDENT_2))
+        gates = ctx.server.gates
+        return Reply(orjson.dumps(_version(gates), option=orjson.OPT_INDENT_2), headers={HEADER: gates.text})
     if path.startswith(HEALTH):
         checks = ctx.server.ready_checks if path.startswith('/readyz') else ctx.server.live_checks
         return await health(path, ctx.info.query, checks)

@@ -44,6 +44,8 @@ from kapi.registry.catalog import Catalog
 from kapi.registry.earlier import EarlierObjects
 from kapi.registry.own import OwnWrites
 from kapi.registry.store import Registry
+from kapi.release import apis, record
+from kapi.release.clients import DeprecatedUses
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
@@ -64,22 +66,25 @@ from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
-from kcore.features.gates import gates_of
+from kcore.features.choice import Choice
 
 
 class ApiServer(Services):
     """Builds the services and owns their lifetime. `cache.start` and `bootstrap` make it ready."""
 
-    def __init__(self, config: ApiConfig, env: Env, storage: Storage) -> None:
+    def __init__(self, config: ApiConfig, env: Env, storage: Storage, choice: Choice | None = None) -> None:
+        """choice: what the store's record says; by default what `config` says. Raises BadSetting."""
         self.config = config
         self.env = env
-        self.gates = gates = gates_of(config.kubernetes_version, config.feature_gates)
-        self.metrics = Metrics()
+        self.choice, self.follows_record = choice or Choice.of(record.wish_of(config)), choice is not None
+        self.gates = gates = self.choice.gates
+        self.deprecated_uses = DeprecatedUses()
+        self.metrics = Metrics(gates)
         stored = [kind.under(gates) for kind in (*kinds.KINDS, *kinds.GOVERNING)]
         current = EarlierObjects(storage, stored, keep_templates=config.keep_stored_templates)
         self.cache = Cache(current, env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache, storage)
-        self.catalog = Catalog((k for k in (*stored, *kinds.VIRTUAL) if not k.gate or gates.is_open(k.gate)), gates)
+        self.catalog = Catalog(apis.served(self.choice), gates)
         self.schemas = Schemas(gates)
         self.rbac = Rbac(self.cache)
         access = config.authorization_webhook_config_file
@@ -158,7 +163,7 @@ class ApiServer(Services):
             return await finish(Context(self, request, info, self.env.new_uid()), broken)
         return await serve(Context(self, request, info, audit_id[:128]))
 
-    async def close(self) -> None:
+    async def close(self, *, keep_storage: bool = False) -> None:
         await self.figures.close()
         self.deadlines.close()
         self.fairness.turns.deadlines.close()
@@ -171,7 +176,8 @@ class ApiServer(Services):
         if self.audit_log is not None:
             self.audit_log.close()
         self.history.archive.close()
-        await self.cache.close()
+        if not keep_storage:
+            await self.cache.close()
 
     def background(self) -> dict[str, Callable[[], Coroutine[Any, Any, object]]]:
         """The control loops, by name. Each is restarted when it fails."""

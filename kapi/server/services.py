@@ -23,6 +23,7 @@ from kapi.flow.inflight import InFlight
 from kapi.history.service import History
 from kapi.registry.catalog import Catalog
 from kapi.registry.store import Registry
+from kapi.release.clients import DeprecatedUses
 from kapi.server.discovery import Discovery
 from kapi.server.helm import HelmClients
 from kapi.server.kubelet import Kubelets
@@ -34,6 +35,7 @@ from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.env import Env
+from kcore.features.choice import Choice
 from kcore.features.gates import Gates
 
 Check = Callable[[], Awaitable[str]]
@@ -48,7 +50,13 @@ class Services:
 
     config: ApiConfig
     env: Env
+
+    # the release
+    choice: Choice
     gates: Gates
+    follows_record: bool
+    """Whether the server starts again when the store's record of the release changes."""
+    deprecated_uses: DeprecatedUses
 
     # objects
     cache: Cache

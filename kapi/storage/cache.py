@@ -43,6 +43,7 @@ log = structlog.get_logger('kapi.cache')
 
 REGISTRY = '/registry/'
 MASTER_LEASES = '/registry/masterleases/'
+RELEASE = '/registry/release/'
 DOTLESS_GROUPS = frozenset({'apps', 'autoscaling', 'batch', 'policy'})
 FUTURE_WAIT_S = 3.0
 """How long a read waits for a revision that the cache has not seen (upstream's blockTimeout)."""
@@ -105,7 +106,7 @@ class Cache:
     async def start(self) -> None:
         """Read everything once; the cache answers from here on."""
         await self.storage.start()
-        await self._load()
+        await self.load()
 
     async def close(self) -> None:
         await self.storage.close()
@@ -128,7 +129,8 @@ class Cache:
             for watcher in resource.hub.everyone():
                 watcher.wake()
 
-    async def _load(self) -> None:
+    async def load(self) -> None:
+        """Read everything from a storage that has been started."""
         fresh: dict[str, dict[str, Entry]] = {}
         page = await self.storage.list(REGISTRY, limit=LOAD_PAGE_KEYS)
         rv = page.rv
@@ -165,7 +167,7 @@ class Cache:
     async def _reload(self) -> None:
         while True:
             try:
-                return await self._load()
+                return await self.load()
             except StorageUnavailable as e:
                 log.warning('reading the store failed', err=str(e))
                 await asyncio.sleep(RETRY_S)

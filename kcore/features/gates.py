@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, lru_cache
 
 from kcore.features.table import GATES, NEWEST, OLDEST, RELEASES, RULES, Gate
 from kcore.tasks import BadSetting
 
+HEADER = 'Kubeling-Release'
+"""The header in which an API server sends `Gates.text`."""
 _VERSION = re.compile(r'v?1\.([0-9]{1,3})(\.[0-9]+)?')
 _TRUTH = {'true': True, 't': True, '1': True, 'false': False, 'f': False, '0': False}
 """The texts that Go's strconv.ParseBool accepts, in lower case."""
@@ -50,6 +53,11 @@ class Gates:
         """The values of `--feature-gates` that give these gates."""
         return tuple(f'{name}={str(self.is_open(name)).lower()}' for name in sorted(self.changed))
 
+    @property
+    def text(self) -> str:
+        """The form that `announced` reads, such as `1.35,EnvFiles=false`."""
+        return ','.join((self.release, *self.settings))
+
 
 def gates_of(release: str = '', settings: Iterable[str] = ()) -> Gates:
     """The gates of a release such as `1.35`, by default the newest, with `Name=true` settings. Raises BadSetting."""
@@ -58,11 +66,27 @@ def gates_of(release: str = '', settings: Iterable[str] = ()) -> Gates:
     return _shared(minor, frozenset(name for name, state in states.items() if state != _default(GATES[name], minor)))
 
 
+@lru_cache(maxsize=16)
+def announced(text: str) -> Gates:
+    """The gates that an API server has sent, as far as this Kubeling knows them. No text means the oldest release."""
+    release, *settings = text.split(',')
+    found = _VERSION.fullmatch(release)
+    gates = gates_of(f'1.{min(max(int(found[1]) if found else 0, OLDEST), NEWEST)}')
+    for setting in settings:
+        with contextlib.suppress(BadSetting):  # a gate of a later Kubeling
+            gates = gates_of(gates.release, (*gates.settings, setting))
+    return gates
+
+
+def truth_of(word: str) -> bool | None:
+    return _TRUTH.get(word.lower())
+
+
 def minor_of(release: str) -> int:
     """The minor release of `1.35` or `v1.35.2`. Raises BadSetting."""
     found = _VERSION.fullmatch(release.strip())
     if found is None or int(found[1]) not in RELEASES:
-        raise BadSetting(f'Kubeling serves Kubernetes 1.{OLDEST} to 1.{NEWEST}, not "{release}"')
+        raise BadSetting(f'--kubernetes-version: Kubeling serves Kubernetes 1.{OLDEST} to 1.{NEWEST}, not "{release}"')
     return int(found[1])
 
 
@@ -75,7 +99,7 @@ def _default(gate: Gate, minor: int) -> bool:
 
 def _setting(text: str, minor: int) -> tuple[str, bool]:
     name, _, word = (part.strip() for part in text.partition('='))
-    gate, state = GATES.get(name), _TRUTH.get(word.lower())
+    gate, state = GATES.get(name), truth_of(word)
     if gate is None:
         raise BadSetting(f'--feature-gates: Kubeling has no gate "{name}"; docs/releases.md lists its gates')
     if state is None:

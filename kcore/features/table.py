@@ -26,6 +26,7 @@ class Gate(NamedTuple):
 
 GATES = {
     'AtomicWriteVolumeUserFields': Gate(None),
+    'AuthorizePodWebsocketUpgradeCreatePermission': Gate(35),
     'ClearingNominatedNodeNameAfterBinding': Gate(35, (34, None)),
     'ClusterTrustBundle': Gate(37),
     'ClusterTrustBundleProjection': Gate(None),
@@ -82,6 +83,7 @@ GATES = {
     'MutableCSINodeAllocatableCount': Gate(35),
     'MutablePodResourcesForSuspendedJobs': Gate(36, (35, None)),
     'MutableSchedulingDirectivesForSuspendedJobs': Gate(36, (35, None)),
+    'MutatingAdmissionPolicy': Gate(36, (33, 35)),
     'NodeDeclaredFeatures': Gate(36, (35, 36)),
     'NominatedNodeNameForExpectation': Gate(35, (34, None)),
     'PersistentVolumeClaimUnusedSinceTime': Gate(37, (36, None)),
@@ -107,10 +109,26 @@ GATES = {
     'WorkloadWithJob': Gate(None),
 }
 """Upstream's feature gates, by its names and in alphabetical order."""
+GATES |= dict.fromkeys((  # these are open in all releases, so `--feature-gates` accepts Name=true
+    'CRDValidationRatcheting', 'CronJobsScheduledAnnotation', 'CustomResourceFieldSelectors',
+    'DisableNodeKubeProxyVersion', 'ElasticIndexedJob', 'GracefulNodeShutdown',
+    'GracefulNodeShutdownBasedOnPodPriority', 'ImageMaximumGCAge', 'InPlacePodVerticalScaling',
+    'JobBackoffLimitPerIndex', 'JobManagedBy', 'JobPodReplacementPolicy', 'JobSuccessPolicy', 'LoadBalancerIPMode',
+    'MatchLabelKeysInPodAffinity', 'MatchLabelKeysInPodTopologySpread', 'NodeInclusionPolicyInPodTopologySpread',
+    'OrderedNamespaceDeletion', 'PodDeletionCost', 'PodDisruptionConditions', 'PodIndexLabel',
+    'PodLifecycleSleepAction', 'PodLifecycleSleepActionAllowZero', 'PodReadyToStartContainersCondition',
+    'PodSchedulingReadiness', 'PortForwardWebsockets', 'RecursiveReadOnlyMounts', 'RelaxedDNSSearchValidation',
+    'RelaxedEnvironmentVariableValidation', 'RetryGenerateName', 'ServiceAccountTokenJTI',
+    'ServiceAccountTokenNodeBinding', 'ServiceAccountTokenPodNodeInfo', 'ServiceTrafficDistribution',
+    'SidecarContainers', 'StatefulSetAutoDeletePVC', 'StatefulSetStartOrdinal', 'SupplementalGroupsPolicy',
+    'TranslateStreamCloseWebsocketRequests', 'UserNamespacesSupport',
+), Gate(0))  # fmt: skip
 
 RULES: dict[str, Gate] = {
     # Objects and their encoding.
     'empty creationTimestamp is omitted': Gate(34),
+    'inherited clusters list SelfSubjectReview v1beta1': Gate(33, closes=34),
+    'SelfSubjectReview v1beta1 is served': Gate(None),
     # Default objects.
     'leader election by Endpoints has no flow schemas': Gate(34),
     'monitoring may read the metrics of nodes': Gate(34),

@@ -16,6 +16,7 @@ from kcore.meta.objects import Obj
 from kctl.backup.file import Part, contents, reading
 from kctl.backup.relocation import Relocation
 from kctl.backup.volumes import Volume, disowned
+from kctl.local import release
 from kctl.local.cluster import check_storage
 from kctl.local.components import everyone
 from kctl.local.layout import NODES_MAX, STORES_MAX, ClusterError, Layout, MachineLayout
@@ -77,6 +78,7 @@ async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: 
         await env.disk.offload(stop_pods, data, agents, env)  # they outlive a killed supervisor, and would write on
         unpacked.put_in_place(done, relocation.store)
     done.notes += _set_aside(layout, here, env)
+    release.forget(layout, env)
     keys.install(layout.pki, env)
     if isinstance(layout, MachineLayout):
         founding.begin_epoch(layout, env, roster)

@@ -357,6 +357,7 @@ class Plan:
             'history-dir': str(lay.data / name_of('api', n) / 'history'),
             'service-cidr': lay.service_cidr,
             'addons': '',
+            'release-file': str(lay.release_file),
             **_advertise_flag(lay, n),
             **_private_flag(lay),
             **_programs_flag(lay),

@@ -29,7 +29,10 @@ SECTIONS: tuple[Role, ...] = ('store', 'api', 'manager', 'node')
 COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'recover', 'user-ids'})
 PASSED_ON = frozenset({'volume-dir'})
 """Settings whose variable `kctl` turns into a flag."""
-USER_KEYS = ('pod-network', 'cluster-cidr', 'service-cidr', 'image-sources', 'registry-mirror', 'insecure-registry')
+USER_KEYS = (
+    'kubernetes-version', 'feature-gates', 'runtime-config', 'pod-network', 'cluster-cidr', 'service-cidr',
+    'image-sources', 'registry-mirror', 'insecure-registry',
+)  # fmt: skip
 
 
 def apply(ctx: click.Context, data: Path, given: Path | None, env: Env) -> dict[str, Any]:

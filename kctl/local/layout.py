@@ -259,6 +259,11 @@ class Layout:
         """The records of the components that node `n` shows as mirror pods."""
         return self.data / 'run' / f'components-{n}'
 
+    @property
+    def release_file(self) -> Path:
+        """The API server's copy of what the store says about the release."""
+        return self.data / 'run' / 'release.json'
+
     def pid_file(self, component: str) -> Path:
         return self.data / 'run' / f'{component}.pid'
 

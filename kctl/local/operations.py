@@ -10,7 +10,9 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from kcore.env import Env
-from kctl.local import hints, repair, rotation, status
+from kcore.features.choice import Wish
+from kcore.features.gates import DEFAULT
+from kctl.local import clusters, hints, moving, repair, rotation, status
 from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.progress import Progress
@@ -29,7 +31,8 @@ class Operations(Protocol):
 
     def rotate(self, *, authorities: bool, forget_old: bool) -> None: ...
 
-    def upgrade(self, *, check: bool, force: bool) -> None: ...
+    def upgrade(self, wish: Wish, *, check: bool, force: bool) -> None:
+        """Move the cluster to the Kubernetes of a wish; without one, move this machine to this Kubeling."""
 
     def personal_kubeconfig(self, user: str) -> bytes: ...
 
@@ -52,9 +55,16 @@ class LocalOperations:
         for line in rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old):
             print(line)
 
-    def upgrade(self, *, check: bool, force: bool) -> None:
-        restart = hints.cluster(self.layout, 'restart')
-        raise ClusterError(f'a cluster on one machine changes its release by a restart: `{restart}`.')
+    def upgrade(self, wish: Wish, *, check: bool, force: bool) -> None:
+        lay = self.layout
+        if not (wish or check):
+            raise ClusterError(
+                f'a cluster on one machine changes its release by a restart: `{hints.cluster(lay, "restart")}`. '
+                'For another release of Kubernetes, add --kubernetes-version.'
+            )
+        if not clusters.of(lay, self.env):
+            raise ClusterError(f'the cluster does not run; `{hints.cluster(lay, "up")}` starts it.')
+        asyncio.run(moving.run(lay, lay.api_urls(), wish or Wish(DEFAULT.release), self.env, check=check, force=force))
 
     def personal_kubeconfig(self, user: str) -> bytes:
         return Plan(self.layout, self.env).personal_kubeconfig(user)

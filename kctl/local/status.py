@@ -18,7 +18,7 @@ from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.times import human_duration
-from kctl.local import clusters
+from kctl.local import clusters, release
 from kctl.local.backups.journal import Journal
 from kctl.local.capabilities import tables
 from kctl.local.components import Component, Plan, everyone, name_of
@@ -97,6 +97,7 @@ async def show(layout: Layout, env: Env) -> None:
     rows = [(*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in everyone(layout)]
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
     show_damage(layout, env)
+    show_release(layout, env)
     await show_etcd(layout, env)
     for table in await capabilities(layout, env):
         print(f'\n{table}')
@@ -106,6 +107,11 @@ async def show(layout: Layout, env: Env) -> None:
     print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')
     if backups := Journal.load(layout, env).summary(env.clock.wall()):
         print(backups)
+
+
+def show_release(layout: Layout, env: Env) -> None:
+    if choice := release.known(layout, env):
+        print(f'\nThe cluster serves {choice}.')
 
 
 def show_damage(layout: Layout, env: Env) -> None:

@@ -6,11 +6,12 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from kcore.env import Env
-from kctl.local import claims, clusters, configfile, hints, intact
+from kcore.features.choice import Wish
+from kctl.local import claims, clusters, configfile, hints, intact, release
 from kctl.local.cluster import check_storage
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import everyone
@@ -55,6 +56,7 @@ class Start(Asked):
     options: Options
     token: Callable[[], str] = str
     """Returns the join token. It is called only if the machine has to join."""
+    wish: Wish = field(default_factory=Wish)
 
 
 def run(start: Start, env: Env) -> None:
@@ -65,7 +67,12 @@ def run(start: Start, env: Env) -> None:
         else:
             locked.enter_context(exclusive(Layout(start.data), env, say))
             require_stopped(start.data, env)
+            is_new = Layout.load(start.data, env) is None and not start.urls
+            if not start.urls:
+                release.checked(Layout(start.data), start.wish, env, new=is_new)
             layout = _prepare(start, env)
+            if layout.is_server:
+                release.leave(layout, start.wish, env, new=is_new)
         plan = plan_of(layout, env)
         plan.prepare()
         if not inherited:
@@ -140,6 +147,7 @@ async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
         await _check_authority(join.defaults, Roster.load(join.defaults, env), start.urls, env)
     found = await discover(Invitation(start.urls, start.token()), env)
     layout = await joining.join(join.defaults, start.options, found, env, server=start.server)
+    release.forget(layout, env)
     say(f'✓ joined the cluster at {start.urls[0]}')
     return layout
 

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import dataclass
 
 from kcore.env import Env
+from kcore.features.choice import Wish
 from kctl.local import clusters, status
 from kctl.local.components import everyone
 from kctl.local.layout import ClusterError, MachineLayout
@@ -35,9 +36,13 @@ class MachineOperations:
         require_server(self.layout)
         asyncio.run(rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old))
 
-    def upgrade(self, *, check: bool, force: bool) -> None:
-        if check:
+    def upgrade(self, wish: Wish, *, check: bool, force: bool) -> None:
+        if wish:
+            require_server(self.layout)
+            asyncio.run(upgrade.move(self.layout, wish, self.env, check=check, force=force))
+        elif check:
             asyncio.run(upgrade.check(self.layout, self.env))
+            asyncio.run(upgrade.preview(self.layout, self.env))
         else:
             upgrade.upgrade(self.layout, self.env, force=force)
 
@@ -49,6 +54,7 @@ class MachineOperations:
 async def _show(layout: MachineLayout, env: Env) -> None:
     print(aligned([status.COLUMNS, *(status.row(layout, component, env) for component in everyone(layout))]))
     status.show_damage(layout, env)
+    status.show_release(layout, env)
     print(f'\nThese are the components of {layout.machine}; their logs are in {layout.data / "logs"}')
     if layout.is_server and clusters.of(layout, env):
         for table in await status.capabilities(layout, env):

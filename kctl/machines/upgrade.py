@@ -1,16 +1,19 @@
-"""`kctl upgrade`: move this machine to the release that runs the command. Its pods keep running."""
+"""`kctl upgrade`: move this machine to the Kubeling that runs the command, or the cluster to another Kubernetes."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 
 import orjson
 
 from kcore import __version__
 from kcore.env import Env
+from kcore.features.choice import Wish
+from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import NODES
-from kctl.local import clusters
+from kctl.local import clusters, moving, release
 from kctl.local.layout import ClusterError, MachineLayout
 from kctl.local.lock import exclusive
 from kctl.local.processes import survivors
@@ -42,10 +45,37 @@ async def check(layout: MachineLayout, env: Env) -> None:
     say(aligned([('MACHINE', 'ROLE', 'VERSION', f'CHANGE TO {__version__}'), *rows]))
     if why := hindrance(found, Release(layout.machine, __version__, layout.is_server)):
         raise ClusterError(f'{layout.machine} cannot change to {__version__} now: {why}.')
-    if all(release.version != __version__ for release in found.releases()):
+    if all(r.version != __version__ for r in found.releases()):
         say('The way back from this release is a backup that the running release has made; see docs/upgrade.md.')
     if layout.machine in found.voting and len(found.membership['voters']) < 3:
         say('With fewer than three servers, the API pauses for some seconds during an upgrade.')
+
+
+async def move(layout: MachineLayout, wish: Wish, env: Env, *, check: bool, force: bool) -> None:
+    """Check the cluster against another Kubernetes, or move it there. Raises ClusterError."""
+    found = await overview.gather(layout, env)
+    if not found.apis:
+        raise ClusterError('no API server answers; see `kctl machines`.')
+    behind = [r for r in found.releases() if r.version not in ('', __version__) and (r.server or not force)]
+    if behind and not check:
+        raise ClusterError(f'{behind[0].machine} runs Kubeling {behind[0].version}; run `kctl upgrade` there first.')
+    await moving.run(layout, _answering(found), wish, env, check=check, force=force)
+
+
+async def preview(layout: MachineLayout, env: Env) -> None:
+    """On a server of a cluster that is not at the newest Kubernetes: print what that would deprecate or refuse."""
+    served = release.known(layout, env)
+    if served is not None and served.release != DEFAULT.release:
+        urls = _answering(await overview.servers(layout, env))
+        async with contextlib.aclosing(moving.Mover(layout, urls, env)) as mover:
+            try:
+                await mover.check(Wish(DEFAULT.release))
+            except ClusterError as e:  # the question was about Kubeling's release
+                say(f'Kubernetes {DEFAULT.release} cannot be checked: {e}')
+
+
+def _answering(found: overview.Overview) -> list[str]:
+    return [found.roster.url(found.roster.servers[name]) for name in sorted(found.apis)]
 
 
 def hindrance(found: overview.Overview, machine: Release) -> str:

@@ -37,7 +37,7 @@ class Api(Machine):
         super().__init__(world, 'api', API[0])
         with as_usage():
             self.server = ApiServer(world.site.api_config(), self.env, store.connect(self.env))
-        world.gates = self.server.gates
+        world.gates, world.built_in = self.server.gates, frozenset(kind.resource for kind in self.server.catalog)
         self.agents: Mapping[str, str] = {}
         """The addresses of agents on the real network, by user agent."""
         self.may_work = asyncio.Event()
@@ -127,7 +127,8 @@ class Manager(Machine):
             world.client(env, world.site.token(SCHEDULER), 'kubeling-scheduler') as scheduler,
             asyncio.TaskGroup() as group,
         ):
-            runner = Runner(client, env, self.config, self._chosen)
+            chosen = [one for one in self._chosen if all(r.optional or r in world.built_in for r in one.resources)]
+            runner = Runner(client, env, self.config, chosen)
             tasks.start(group, 'controllers', runner.run())
             if self.config.scheduler:
                 scheduling = run_scheduler(scheduler, env, policy=self._policy, metrics=runner.metrics)

@@ -68,15 +68,15 @@ class Cluster(Access):
         patch_time: let `time.time()` and `datetime.now()` of this process follow the cluster's clock.
         allow_unmatched:  see the method of this name.
         pod_network:  `private` gives pods and Services private addresses, and each node of process pods a network.
-        kubernetes: the release to serve, such as `'1.35'`; by default the newest.
+        kubernetes: the release to serve, such as `'1.35'`; by default the newest. With a snapshot it is an upgrade.
         """
         shape = Shape(
             nodes, stores, time, pods, controllers, start, skip_idle, settings or {}, patch_time, pod_network,
             kubernetes,
         )  # fmt: skip
-        if snapshot is not None and shape != Shape():
-            raise UsageError('a snapshot brings its own options; only seed and allow_unmatched can be given with it')
-        self._shape, self._origin = snapshot.shape if snapshot else shape, snapshot
+        if snapshot is not None and shape != Shape(kubernetes=kubernetes):
+            raise UsageError('a snapshot brings its own options; it takes only seed, allow_unmatched and kubernetes')
+        self._shape, self._origin = snapshot.shape.moved_to(kubernetes) if snapshot else shape, snapshot
         self.seed = SEEDS.draw() if seed is None else seed
         self._ledger = Ledger([allow_unmatched] if isinstance(allow_unmatched, str) else allow_unmatched)
         self.faults = ApiFaults(lambda: self._parts.api.server, lambda m: self._names.requests(m, only_slips=True))

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from kcore.features.gates import DEFAULT
 from kctl.local.layout import LOOPBACK
 from kctl.testing.errors import CommandFailed
 from knode.images.layers.removal import remove_tree
@@ -52,11 +53,12 @@ class LocalCluster:
 
 @contextlib.contextmanager
 def local_cluster(
-    *, nodes: int = 1, stores: int = 1, pod_network: str = LOOPBACK, flags: Sequence[str] = ()
+    *, nodes: int = 1, stores: int = 1, pod_network: str = LOOPBACK, flags: Sequence[str] = (), kubernetes: str = ''
 ) -> Iterator[LocalCluster]:
     """Start a cluster, and delete it at the end of the block.
 
     pod_network: as the option of `kctl cluster up`. The user's own default does not apply to tests.
+    kubernetes:  the release to serve; by default the newest.
     flags:       further ones of `kctl cluster up`.
 
     Raises CommandFailed.
@@ -65,8 +67,9 @@ def local_cluster(
     made = LocalCluster(folder / 'cluster')
     where = ('--data-dir', str(made.data))
     shape = (f'--nodes={nodes}', f'--stores={stores}', f'--pod-network={pod_network}', '--with-parent')
+    release = (f'--kubernetes-version={kubernetes or DEFAULT.release}', '--feature-gates=', '--runtime-config=')
     try:
-        made.kctl('cluster', 'up', *where, *shape, *flags)
+        made.kctl('cluster', 'up', *where, *shape, *release, *flags)
         yield made
         made.kctl('cluster', 'delete', '--yes', *where)
     finally:

@@ -55,7 +55,8 @@ class Parts:
             (f'store-{n}', _store(world, n, saved.stores[f'store-{n}'] if saved else None))
             for n in range(1, shape.stores + 1)
         )
-        self.api = Api(world, self.stores['store-1'], saved.cache if saved else None)
+        cache = saved.cache if saved and saved.shape.kubernetes == shape.kubernetes else None  # an upgrade reads anew
+        self.api = Api(world, self.stores['store-1'], cache)
         self.manager = Manager(world)
         kind = ProcessNode if shape.pods == 'process' else SimulatedNode
         self.nodes: Machines[Node] = Machines(

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Literal
 
+from kcore.features.choice import Choice, Wish
 from kctl.local.layout import NODES_MAX, STORES_MAX
-from kctl.testing.errors import UsageError
+from kctl.testing.errors import UsageError, as_usage
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,7 @@ class Shape:
             f'pods must be "simulated" or "process", not {self.pods!r}': self.pods not in {'simulated', 'process'},
             'pod_network must be "loopback" or "private"': self.pod_network not in {'loopback', 'private'},
             'pods="process" needs real time': self.pods == 'process' and (self.time == 'virtual' or self.start),
+            f'kubernetes must be a text such as "1.35", not {self.kubernetes!r}': not isinstance(self.kubernetes, str),
             'start needs a time zone': self.start and self.start.tzinfo is None,
             'controllers must be a list of names': isinstance(self.controllers, str),
         }
@@ -40,6 +42,12 @@ class Shape:
             raise UsageError(problem)
         if unknown := sorted(self.settings.keys() - {'api', 'manager', 'node', *self.node_names}):
             raise UsageError(f'the keys of settings are "api", "manager", "node" or a node\'s name, not {unknown[0]!r}')
+
+    def moved_to(self, release: str) -> Shape:
+        """The shape after an upgrade. Raises UsageError for an earlier release."""
+        with as_usage():
+            Choice.of(Wish(self.kubernetes)).after(Wish(release))
+        return replace(self, kubernetes=release or self.kubernetes)
 
     @property
     def node_names(self) -> list[str]:

@@ -21,6 +21,7 @@ from kclient.kubeconfig import ClientConfig
 from kcore.env import Env, RealDisk, RealProcesses
 from kcore.env.net import ProtocolFactory, RealNetwork
 from kcore.features.gates import DEFAULT, Gates
+from kcore.meta.gvk import Resource
 from kcore.network import http
 from kcore.sim.net import SimNetwork, Switch, pool_options
 from kctl.testing.clock import Clock
@@ -45,6 +46,8 @@ class World:
     switch: Switch = field(default_factory=lambda: Switch(random.Random(0)))  # noqa: S311
     gates: Gates = DEFAULT
     """The API server's gates, which the components in this process need not ask for."""
+    built_in: frozenset[Resource] = frozenset()
+    """The built-in resources that it serves."""
 
     def __post_init__(self) -> None:
         self.switch.delay_s = (0.0, 0.0)  # so requests work while the clock is frozen

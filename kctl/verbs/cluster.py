@@ -13,6 +13,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
+from kctl.local import release
 from kctl.local.backups import options as backups
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError, Layout
@@ -48,6 +49,7 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
 
 START_OPTIONS: Callable[[Any], Any] = flags.together(
     click.option('--name', help='Name in kubeconfigs: the context is kubeling-NAME. Default: the directory.'),
+    release.release_options,
     click.option('--stores', type=int, help='Store members (odd; 3 unless the data directory says otherwise).'),
     click.option('--storage', metavar='URL', help='Keep the objects in an existing etcd: etcd://a,b,c.'),
     click.option('--nodes', type=int, help='Node agents (2).'),
@@ -130,7 +132,9 @@ def _start(
     progress = Progress(env)
     if user_ids := wishes.pop('user_ids'):
         cluster.ask_for_user_ids(user_ids)
+    wish = release.take_wish(wishes)
     layout = cluster.shape(data_dir.resolve(), env, **wishes)
+    release.checked(layout, wish, env, new=Layout.load(layout.data, env) is None)
     if restart:  # only now, so that a wrong option leaves the cluster running
         down.down(layout, env, progress.say)
     owner = linux.open_process(os.getppid()) if with_parent else None
@@ -142,6 +146,7 @@ def _start(
             if any(name.startswith('backup_') and value is not None for name, value in wishes.items()):
                 backups.check(layout, env)
             cluster.check_storage(layout, env, new=new)
+            release.leave(layout, wish, env, new=new)
             movable = new and wishes['port_base'] is None
             with launch.launched(layout, env, held, progress.say, owner=owner, movable=movable) as (layout, reports):
                 asyncio.run(starting.up(layout, reports, env, progress))
@@ -150,6 +155,8 @@ def _start(
         elif with_parent or user_ids or layout != Layout.load(layout.data, env):
             how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
             raise ClusterError(f'the cluster in {layout.data} already runs with other settings; {how}.')
+        else:
+            release.require_served(layout, wish, env)
     if example:
         try:
             asyncio.run(run_example(example, layout, env, progress))
@@ -171,6 +178,7 @@ def _start(
 @click.argument('machine', type=click.IntRange(1, 3))
 @PLAIN_DATA_DIR
 @click.option('--port-base', type=int, help='First port (6440).')
+@release.release_options
 @network_options
 @image_options
 @one_line_errors
@@ -181,7 +189,10 @@ def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> 
         from kctl.local import cluster, hints, launch  # noqa: PLC0415 — `kctl version` must not pay for it
 
     env = Env.real()
+    wish = release.take_wish(more)
     layout = cluster.shape(data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, **more)
+    if wish:  # else the wish of another terminal stands
+        release.leave(layout, wish, env, new=Layout.load(layout.data, env) is None)
     began = env.clock.monotonic()
 
     def report(what: str, component: str, detail: str) -> None:

@@ -14,6 +14,7 @@ from kcore import imports
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError
 from kctl.local.network import network_options
+from kctl.local.release import release_options, take_wish
 from kctl.verbs.lib.clusters import COMPONENT_PODS
 
 LINUX = sys.platform == 'linux'
@@ -29,6 +30,7 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
     show_default=True, help='Simulated pods become ready without an image or a process.',
 )  # fmt: skip
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
+@release_options
 @network_options
 @image_options
 @COMPONENT_PODS
@@ -55,7 +57,8 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
         shape |= configfile.user_defaults(click.get_current_context(), shape, Env.real())
         if logs:
             logs.mkdir(parents=True, exist_ok=True)
-        with throwaway.Throwaway(pods == 'simulated', shape, logs) as cluster:
+        wish = take_wish(shape)
+        with throwaway.Throwaway(pods == 'simulated', shape, logs, wish) as cluster:
             environment = cluster.wait_until_ready()
             try:
                 return foreground.run(command, environment, cluster.adopt)

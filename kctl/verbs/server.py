@@ -13,6 +13,7 @@ from kctl.local.backups.options import backup_options
 from kctl.local.images import image_options
 from kctl.local.layout import PORT_BASE_MAX
 from kctl.local.network import network_options
+from kctl.local.release import release_options, take_wish
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
 from kctl.verbs.lib.clusters import (
     COMPONENT_PODS,
@@ -60,6 +61,7 @@ from kctl.verbs.lib.suggestions import Commands
     type=click.IntRange(1024, PORT_BASE_MAX),
     help='First server: first port of all servers; API servers listen on this port + 3 (6440).',
 )
+@release_options
 @network_options
 @image_options
 @backup_options
@@ -97,9 +99,10 @@ def command(
     if join and not urls:
         raise click.UsageError('--join names no server')
     given['tls_sans'] = given['tls_sans'] or None
+    wish = take_wish(given)
     start = launch.Start(
         data=data_dir.resolve(), server=True, options=Options(**given), urls=urls, recover=recover,
-        token=lambda: join_token(token, token_file, env),
+        token=lambda: join_token(token, token_file, env), wish=wish,
     )  # fmt: skip
     return launch.run(start, env)
 

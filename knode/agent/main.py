@@ -10,6 +10,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing, suppress
+from functools import partial
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
@@ -45,6 +46,7 @@ from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper, reference
 from knode.node.linux import userns
 from knode.node.machine import describe, short_hash
+from knode.node.release import remember
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.host import Host
@@ -112,6 +114,7 @@ async def serve(
     data_dir = config.data_dir.absolute()
     env.disk.mkdir(data_dir, 0o700)
     env.disk.mkdir(data_dir / 'pods', 0o700)
+    remember(client.release, env.disk, data_dir)
     config = config.model_copy(update={'data_dir': data_dir})
     await Agent(config, env, client, metrics or KubeletMetrics(), handover).serve(ready)
 
@@ -289,10 +292,10 @@ class Agent:
         """The agent's permanent tasks, each of which is restarted when it fails."""
         tasks: dict[str, Callable[[], Awaitable[object]]] = {
             'watch node': self._keeper.informer.run,
-            'node status': self._keeper.run_status,
+            'node status': partial(self._under_true_gates, self._keeper.run_status),
             'node lease': self._keeper.run_lease,
             'watch services': self._objects.service_informer.run,
-            'watch pods': self._pods.run,
+            'watch pods': partial(self._under_true_gates, self._pods.run),
             'watch mounted objects': self._objects.watches.run,
             'statuses': self._statuses.run,
             'events': self._events.run,
@@ -329,6 +332,11 @@ class Agent:
             )
             tasks['static pods'] = source.run
         return tasks
+
+    async def _under_true_gates(self, run: Callable[[], Awaitable[object]]) -> None:
+        """Start a task once the first watch has told the cluster's gates."""
+        await self._release.known.wait()
+        await run()
 
     async def _known(self, ready: Callable[[], None]) -> None:
         await self._keeper.registered.wait()

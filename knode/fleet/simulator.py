@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 
 from kclient.api import Client
+from kclient.following import following
 from kclient.informer import InformerSet, strip_managed_fields
 from kclient.kubeconfig import load
 from kcore.contracts.simulation import SIMULATOR
@@ -24,7 +25,7 @@ from knode.pods.statuses import Statuses
 
 async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-simulator/{config.number}') as client:
-        await simulate(config, client, ready)
+        await following(client, lambda: simulate(config, client, ready))
 
 
 async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:

@@ -39,7 +39,7 @@ class StatsHandlers:
         self.registry = host.metrics.registry
         self.registry.register(agent)
         self.registry.register(SpaceMetrics(latest, lambda: self._disks.latest))
-        describe_process(self.registry)
+        describe_process(self.registry, lambda: host.gates)
         self._registries = {
             AGENT: self.registry,
             '/metrics/resource': _registry(ResourceMetrics(latest)),

@@ -17,6 +17,7 @@ import psutil
 import pytest
 
 from kcore import __version__
+from kcore.features.gates import DEFAULT
 from kcore.meta.objects import deleting, is_pod_ready, name_of
 from kctl.errors import Refused, Unreachable
 from scripts.chaos_runs.machines import Writer, failed, meanwhile
@@ -82,8 +83,8 @@ class Session(LabCluster):
     def _next(self, expected):
         number, line = self.lines.popleft()
         assert expected in line
-        if not self.processes:  # the first server chooses the mode
-            line = ' '.join((line, *MODE))
+        if not self.processes:  # the first server chooses the mode and the release
+            line = ' '.join((line, *MODE, '--kubernetes-version=1.33'))
         print(f'km{number}$ {line}')
         return self.machines[int(number) - 1], ('sh', '-c', f'exec {line}')
 
@@ -222,9 +223,7 @@ def upgrade(s):
     for package in PACKAGES:
         shutil.copytree(ROOT / package, build / package)
     with (build / 'kcore' / '__init__.py').open('a') as file:
-        file.write(f'__version__, KUBERNETES = {NEXT!r}, "1.34.0"\n')
-    schemas = build / 'kapi' / 'schemas' / 'releases'
-    shutil.copy(schemas / '1.33.json.gz', schemas / '1.34.json.gz')
+        file.write(f'__version__ = {NEXT!r}\n')
     (build / 'bin').mkdir()
     (build / 'bin' / 'kctl').write_text(f'#!/bin/sh\nPYTHONPATH={build} exec {sys.executable} -m kctl "$@"')
     (build / 'bin' / 'kctl').chmod(0o755)
@@ -248,11 +247,14 @@ def upgrade(s):
         for _ in s.machines:
             s.type('upgrade')
             s.writer.progress()
+        assert all(s.call(server, 'GET', '/version')['minor'] == '33' for server in s.machines[:3])
+        s.type('upgrade --kubernetes-version')
+        s.writer.progress()
     assert s.containers() == before
     assert not s.writer.lost(s.km3)
     nodes = s.call(s.km1, 'GET', '/api/v1/nodes')['items']
-    assert {n['status']['nodeInfo']['kubeletVersion'] for n in nodes} == {f'v1.34.0-kubeling.{NEXT}'}
-    assert all(s.call(server, 'GET', '/version')['minor'] == '34' for server in s.machines[:3])
+    assert {n['status']['nodeInfo']['kubeletVersion'] for n in nodes} == {f'v{DEFAULT.version}-kubeling.{NEXT}'}
+    assert all(s.call(server, 'GET', '/version')['minor'] == str(DEFAULT.minor) for server in s.machines[:3])
     s.env['PYTHONPATH'] = str(build)
 
 
@@ -414,6 +416,7 @@ def test_a_server_takes_over_a_directory_of_the_first_release(tmp_path):
         cluster.ready(km1)
         assert released('--kubeconfig', 'old', 'get', 'nodes', '-o', 'name') == 'node/node-1\n'
         until('the pod', lambda: 'listening' in cluster.kctl(km1, 'logs', 'bare', check=False))
+        assert 'Server Version: v1.33' in cluster.kctl(km1, 'version')
         assert 'start it with `kctl server`' in cluster.kctl(km1, 'cluster', 'up', check=False)
 
 

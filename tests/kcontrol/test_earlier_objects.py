@@ -14,6 +14,7 @@ from kapi.crd.registrar import PREFIX as DEFINITIONS
 from kapi.registry.earlier import EarlierObjects
 from kapi.storage.urls import open_storage
 from kcore.env import Env
+from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import DEPLOYMENTS
 from kctl.testing import Cluster
 
@@ -86,6 +87,27 @@ async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(release,
         await cluster.clock.advance('2m')
         pods = await cluster.list('pods', selector='app')
         assert ['automountServiceAccountToken' in pod['spec'] for pod in pods] == [False] * 3
+
+
+@pytest.mark.kubeling
+@pytest.mark.parametrize('release', ['0.1.0', '0.2.0', 'this one'])
+async def test_a_move_to_the_newest_kubernetes_changes_nothing_that_runs(release):
+    async with Cluster(nodes=1, kubernetes='1.33', settings={'api': {'keep_stored_templates': True}}) as cluster:
+        if release in STORED:
+            await upgrade(cluster, release)
+        else:
+            await cluster.apply(*MANIFESTS)
+            await cluster.clock.advance('1m')
+        before, snapshot = await now_running(cluster), cluster.snapshot()
+    async with Cluster(snapshot=snapshot, kubernetes=DEFAULT.release) as moved:
+        await moved.apply(*MANIFESTS)
+        for target in (*WORKLOADS, 'pod/alone', 'job/once'):
+            await moved.patch(target, {'metadata': {'labels': {'seen': 'yes'}}})
+        await moved.clock.advance('1m')
+        assert await now_running(moved) == before
+        assert (await moved.get('node/node-1'))['status']['nodeInfo']['kubeletVersion'].startswith(
+            f'v{DEFAULT.version}'
+        )
 
 
 @pytest.mark.kubeling

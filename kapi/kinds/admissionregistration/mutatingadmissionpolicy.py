@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.kinds.admissionregistration.expressions import Expressions
-from kapi.kinds.admissionregistration.policies import PolicyStrategy, not_yet
+from kapi.kinds.admissionregistration.policies import PolicyStrategy
 from kapi.kinds.admissionregistration.validatingadmissionpolicy import param_kind
 from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.base import put_defaults
@@ -42,7 +42,7 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
 KIND = Kind(
     resource=Resource(GROUP, 'v1', 'mutatingadmissionpolicies', 'MutatingAdmissionPolicy', namespaced=False),
     strategy=MutatingAdmissionPolicyStrategy(),
-    deprecation=not_yet('MutatingAdmissionPolicy'),
+    gate='MutatingAdmissionPolicy',
     categories=('api-extensions',),
     columns=(
         Col('Mutations', count_of('spec.mutations'), 'integer', description='Number of changes.'),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kapi.kinds.admissionregistration.policies import PolicyBindingStrategy, not_yet
+from kapi.kinds.admissionregistration.policies import PolicyBindingStrategy
 from kapi.kinds.admissionregistration.validatingadmissionpolicybinding import param_ref
 from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.printing import AGE, text
@@ -19,7 +19,7 @@ KIND = Kind(
         GROUP, 'v1', 'mutatingadmissionpolicybindings', 'MutatingAdmissionPolicyBinding', namespaced=False
     ),
     strategy=MutatingAdmissionPolicyBindingStrategy(),
-    deprecation=not_yet('MutatingAdmissionPolicyBinding'),
+    gate='MutatingAdmissionPolicy',
     categories=('api-extensions',),
     columns=(
         Col('PolicyName', text('spec.policyName'), description='The policy.'),

@@ -61,11 +61,6 @@ class PolicyBindingStrategy(BuiltinStrategy):
             ref['parameterNotFoundAction'].choice('Allow', 'Deny')
 
 
-def not_yet(kind: str) -> str:
-    """The warning that the served release does not yet have this kind of mutating policy."""
-    return f'admissionregistration.k8s.io/v1 {kind} is not served by Kubernetes 1.33; it is available in v1.36+'
-
-
 def _api_version(text: str) -> names.Complaints:
     group, _, version = text.rpartition('/')
     return (names.dns_subdomain(group) if group else ()) + names.dns_1035_label(version)

@@ -11,5 +11,5 @@ KIND = Kind(
     resource=Resource('authentication.k8s.io', 'v1', 'selfsubjectreviews', 'SelfSubjectReview', namespaced=False),
     verbs=('create',),
 )
-BETA = replace(KIND, resource=replace(KIND.resource, version='v1beta1'))
-"""The v1beta1 version, which kubectl 1.27 requests."""
+BETA = replace(KIND, resource=replace(KIND.resource, version='v1beta1'), gate='SelfSubjectReview v1beta1 is served')
+"""The v1beta1 version, which kubectl 1.27 requests without a look at discovery. So every cluster answers it."""

@@ -39,6 +39,7 @@ from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry, Render, frame
 from kapi.storage.watchers import Delivery, Matches, Overflow, Watcher, replay
 from kcore import routine
+from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.objects import Obj
 
 BOOKMARK_INTERVAL_S = 60.0
@@ -139,6 +140,7 @@ def _opened(ctx: Context, watcher: Watcher | None) -> Sink:
     media = JSON if ctx.form.media == JSON else f'{PROTOBUF};stream=watch'
     response = web.StreamResponse(headers={'Content-Type': media, 'Audit-Id': ctx.audit_id,
                                            'Cache-Control': 'no-cache, private', **ctx.answer_headers})  # fmt: skip
+    response.headers[RELEASE_HEADER] = ctx.server.gates.text
     for value in warning_headers(ctx.warnings):
         response.headers.add('Warning', value)
     response.enable_chunked_encoding()

@@ -1,0 +1,16 @@
+"""Notices when the cluster's record of its release changes, whichever API server has written it."""
+
+from __future__ import annotations
+
+from kapi.loops.triggers import Changes
+from kapi.release import record
+from kapi.storage.cache import RELEASE, Cache
+from kcore.features.choice import Choice
+
+
+async def next_choice(cache: Cache, served: Choice) -> Choice:
+    """Wait until the store has another choice than `served`, and return it. Raises BadSetting."""
+    with Changes(cache, RELEASE) as changes:
+        while (entry := cache.peek(record.KEY)) is None or (choice := record.decode(entry.value)) == served:
+            await changes.wait()
+    return choice

@@ -1,0 +1,91 @@
+"""Which built-in kinds a cluster serves: those of its release and gates, changed by `--runtime-config`.
+
+Source of the flag's syntax and precedence: apiserver pkg/server/resourceconfig/helpers.go.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from kapi import kinds
+from kapi.kinds.admissionregistration import mutatingadmissionpolicy, mutatingadmissionpolicybinding
+from kapi.kinds.authentication.selfsubjectreview import BETA
+from kapi.registry.kind import Kind
+from kcore.features.choice import Choice
+from kcore.features.gates import Gates, truth_of
+from kcore.meta.gvk import Resource
+from kcore.tasks import BadSetting
+
+BUILT_IN = (*kinds.KINDS, *kinds.GOVERNING, *kinds.VIRTUAL)
+OPTIONAL_GROUPS = (
+    'admissionregistration.k8s.io', 'autoscaling', 'batch', 'metrics.k8s.io', 'policy', 'storagemigration.k8s.io',
+)  # fmt: skip
+"""The groups without which all components work."""
+_EARLY = frozenset({mutatingadmissionpolicy.KIND.resource, mutatingadmissionpolicybinding.KIND.resource})
+"""Kinds that can be served before their release. Kubeling 0.2.0 served them, and `BETA`, at 1.33."""
+_LEVELS = ('api/all', 'api/ga', 'api/beta', 'api/alpha')
+
+
+def served(choice: Choice) -> list[Kind]:
+    """The kinds of a cluster. Raises BadSetting."""
+    gates, settings = choice.gates, _settings(choice.runtime_config)
+    found: list[Kind] = []
+    named: set[str] = set()
+    for kind in BUILT_IN:
+        r, is_open = kind.resource, not kind.gate or gates.is_open(kind.gate)
+        is_extra = not is_open and (r in _EARLY or kind is BETA)
+        if not (is_open or is_extra):
+            continue
+        names = _names(r, is_early=is_extra and r in _EARLY)
+        named.update(names)
+        deciding = next((name for name in names if name in settings), '')
+        if settings.get(deciding, is_open or (choice.is_inherited and _is_kept(r, gates))):
+            is_ahead = r in _EARLY and (is_extra or kind.gate in gates.changed)
+            found.append(_with_warning(kind, gates) if is_ahead else kind)
+        elif kind is BETA:
+            found += [] if deciding else [replace(kind, is_listed=False)]
+        elif is_open and r.group not in OPTIONAL_GROUPS:
+            raise BadSetting(
+                f'--runtime-config: {deciding}=false would turn off {r.api_version}/{r.plural}, which Kubeling needs; '
+                f'it can do without {", ".join(OPTIONAL_GROUPS)}'
+            )
+    groups = {'api', *(kind.resource.group for kind in BUILT_IN)}
+    for name, state in settings.items():
+        if name not in named and (state or name.partition('/')[0] not in groups):
+            raise BadSetting(f'--runtime-config: Kubeling does not serve {name} at Kubernetes {gates.release}')
+    return found
+
+
+def _is_kept(r: Resource, gates: Gates) -> bool:
+    """Whether an inherited cluster has this extra kind. Stored policies must stay in force in every release."""
+    return r in _EARLY or gates.is_open('inherited clusters list SelfSubjectReview v1beta1')
+
+
+def _with_warning(kind: Kind, gates: Gates) -> Kind:
+    what = f'{kind.resource.api_version} {kind.resource.kind}'
+    return replace(kind, deprecation=f'{what} is not served by Kubernetes {gates.release}; it is available in v1.36+')
+
+
+def _names(r: Resource, *, is_early: bool) -> tuple[str, ...]:
+    """The keys of the flag that select a resource, the most specific first."""
+    version = r.api_version if r.group else 'api/v1'
+    if is_early:  # its group and version are on anyway
+        return f'{version}/{r.plural}', 'api/all'
+    level = next((f'api/{word}' for word in ('beta', 'alpha') if word in r.version), 'api/ga')
+    levels = () if r.group == 'metrics.k8s.io' else (level, 'api/all')  # upstream, another server has that group
+    return f'{version}/{r.plural}', version, *levels
+
+
+def _settings(texts: tuple[str, ...]) -> dict[str, bool]:
+    found = {}
+    for text in texts:
+        name, _, word = (part.strip() for part in text.partition('='))
+        state = truth_of(word) if word else True
+        if state is None or not (name == 'v1' or name in _LEVELS or name.count('/') in (1, 2)):
+            raise BadSetting(
+                f'--runtime-config: write api/all, GROUP/VERSION or GROUP/VERSION/RESOURCE with =true or =false, '
+                f'not {text!r}'
+            )
+        core = name in ('v1', 'api/legacy') or name.startswith(('v1/', '/v1'))
+        found['api/' + name.lstrip('/').replace('api/legacy', 'v1') if core else name] = state
+    return found

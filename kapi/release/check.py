@@ -1,0 +1,97 @@
+"""What another release would refuse or deprecate. Each stored object is shown to that release's own rules."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Iterator
+from typing import Literal, NamedTuple
+
+from kapi.registry.catalog import key_prefix
+from kapi.registry.kind import Kind
+from kapi.release.clients import DeprecatedUses
+from kapi.storage.cache import Cache
+from kapi.storage.codec import decode
+from kcore.env import Disk
+from kcore.features.gates import Gates
+from kcore.meta.objects import Obj, controller_of, key_of
+
+Verdict = Literal['refused', 'deprecated', 'warning']
+OBJECTS_PER_TURN = 20
+_COMPONENT_USERS = ('system:kube-', 'system:node:', 'system:apiserver', 'kubeling:')
+_COMPONENT_MANAGERS = frozenset({'kube-apiserver', 'kube-controller-manager', 'kubeling-controller-manager'})
+_STAMPED = frozenset({'Pod', 'ReplicaSet', 'Job'})
+"""Kinds that are made from a template. Its findings are those of the owner."""
+_OWNERS = ('apps/v1', 'batch/v1', 'v1')
+_STREAMS = ('pods/attach', 'pods/exec', 'pods/portforward')
+
+
+class Finding(NamedTuple):
+    verdict: Verdict
+    subject: str
+    """An object as `KIND NAMESPACE/NAME`, or a client as `user NAME`."""
+    clients: list[str]
+    """The managers of the object, or the programs of the user."""
+    message: str
+
+
+async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: Disk) -> AsyncIterator[Finding]:
+    """The findings on all objects of `kinds`, which are bound to the present gates."""
+    for kind in kinds:
+        if kind.alias is not None or kind.resource.kind == 'Event' or 'watch' not in kind.verbs:
+            continue
+        later = kind.under(target)
+        for number, entry in enumerate([*cache.resource(key_prefix(kind.resource)).entries.values()], 1):
+            obj = decode(entry.value, entry.rv)
+            if obj.get('apiVersion') == kind.resource.api_version and not _is_stamped(obj):
+                lazy = _verdicts(obj, kind, later)
+                for verdict, message in (
+                    await disk.offload(list, lazy) if kind.strategy.is_slow_to_validate(obj) else lazy
+                ):
+                    yield Finding(verdict, f'{kind.resource.kind} {key_of(obj)}', _managers(obj), message)
+            if number % OBJECTS_PER_TURN == 0:
+                await asyncio.sleep(0)
+
+
+def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[Finding]:
+    """The findings on the clients of kinds that are deprecated or missing in `later`, the target's built-in kinds."""
+    warnings = {kind.resource: kind.deprecation for kind in later}
+    for use, count in sorted(uses.requests.items(), key=lambda item: item[0].user):
+        warning, what = warnings.get(use.resource), f'{use.resource.api_version} {use.resource.kind}'
+        if warning != '' and not use.user.startswith(_COMPONENT_USERS):
+            message = f'{warning or f"{what} is not served"} ({count} request{"s" * (count != 1)})'
+            yield Finding('deprecated' if warning else 'refused', f'user {use.user}', [use.agent], message)
+
+
+def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]]:
+    """Judge the object as if it were created again, as its manifest or its controller may do at any time."""
+    now, then = kind.strategy, later.strategy
+    if errors := [*then.validate(obj, None)]:
+        known = {error.field for error in now.validate(obj, None)}  # a message may be reworded
+        yield from (('refused', f'{e.field}: {e.message}') for e in errors if e.field not in known)
+    if warnings := [*then.warnings(obj, None)]:
+        known = {*now.warnings(obj, None)}
+        for text in warnings:
+            if 'deprecated' in text or text not in known:
+                yield 'deprecated' if 'deprecated' in text else 'warning', text
+    if later.deprecation and not (later.gate or later.edition or _COMPONENT_MANAGERS.issuperset(_managers(obj))):
+        yield 'deprecated', later.deprecation
+    if kind.resource.kind in {'Role', 'ClusterRole'}:
+        yield from _lost_streams(obj, now.gates, then.gates)
+
+
+def _lost_streams(role: Obj, now: Gates, then: Gates) -> Iterator[tuple[Verdict, str]]:
+    gate = 'AuthorizePodWebsocketUpgradeCreatePermission'
+    for name in _STREAMS if then.is_open(gate) and not now.is_open(gate) else ():
+        rules = [rule for rule in role.get('rules') or () if name in rule.get('resources', ())]
+        verbs = {verb for rule in rules for verb in rule['verbs']}
+        if 'get' in verbs and verbs.isdisjoint({'create', '*'}):
+            yield 'refused', f'{name} needs the verb create, also over WebSocket; this role has only get'
+
+
+def _is_stamped(obj: Obj) -> bool:
+    return obj['kind'] in _STAMPED and (controller_of(obj) or {}).get('apiVersion') in _OWNERS
+
+
+def _managers(obj: Obj) -> list[str]:
+    entries = obj['metadata'].get('managedFields') or ()
+    return sorted({entry.get('manager', '') for entry in entries if not entry.get('subresource')})

@@ -1,0 +1,113 @@
+"""The cluster's `Choice` in the store. All API servers serve what it says, so they cannot disagree.
+
+The record is the first thing that a new cluster writes. So a store with objects and without it is older than the
+record, and stays without it until its owner changes something.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import asdict
+
+import orjson
+
+from kapi.config import ApiConfig
+from kapi.registry.catalog import key_prefix
+from kapi.release.apis import served
+from kapi.storage.base import KeyExists, KeyMissing, Storage, Versioned
+from kapi.storage.cache import MASTER_LEASES, RELEASE
+from kcore.env import Disk
+from kcore.features.choice import INHERITED, Choice, Wish, load, parse, wish_file
+from kcore.features.gates import minor_of
+from kcore.statefile import write_state
+from kcore.tasks import BadSetting
+
+KEY = f'{RELEASE}choice'
+
+
+def wish_of(config: ApiConfig) -> Wish:
+    """The wish in an API server's flags."""
+    given = {name: getattr(config, name) for name in {'feature_gates', 'runtime_config'} & config.model_fields_set}
+    return Wish(config.kubernetes_version or None, **given)
+
+
+def decode(value: bytes) -> Choice:
+    """Raises BadSetting for the record of a later Kubeling."""
+    choice = parse(Choice, orjson.loads(value))
+    try:
+        minor_of(choice.release)
+    except BadSetting:
+        raise BadSetting(f'the cluster is at Kubernetes {choice.release}, which needs a newer Kubeling') from None
+    return choice
+
+
+async def read(storage: Storage) -> Choice | None:
+    """The cluster's choice; None for an empty store. Raises StorageError, BadSetting."""
+    is_used = bool((await storage.list('/registry/namespaces/', limit=1)).items)  # first: the record precedes them
+    try:
+        return decode((await storage.get(KEY)).value)
+    except KeyMissing:
+        return INHERITED if is_used else None
+
+
+async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
+    """Fulfil the wishes of a starting server, and return the cluster's choice. Raises StorageError, BadSetting."""
+    file, flags, address = config.release_file, wish_of(config), config.advertise or config.listen
+    left = load(disk, wish_file(file), Wish) if file else None
+    while (choice := await read(storage)) is None:
+        first = load(disk, file, Choice) if file else None
+        choice = first.after(flags) if first else Choice.of(flags)
+        served(choice)
+        with contextlib.suppress(KeyExists):
+            await storage.create(KEY, _encode(choice))
+            break
+    for wish in filter(None, (left, flags)):
+        choice = await change(storage, wish, address)
+    if file and left is not None:
+        disk.remove(wish_file(file))
+    return choice
+
+
+def note(choice: Choice, config: ApiConfig, disk: Disk) -> None:
+    """Copy the choice to `--release-file`, so that `kctl` knows it while the cluster is stopped."""
+    if config.release_file and load(disk, config.release_file, Choice) != choice:
+        with contextlib.suppress(OSError):  # the store decides, so a full disk must not stop the server
+            write_state(disk, config.release_file, asdict(choice), sync=False)
+
+
+async def change(storage: Storage, wish: Wish, address: str) -> Choice:
+    """Fulfil a wish. `address` is this API server's. Raises StorageError, BadSetting."""
+
+    async def changed(stored: Versioned) -> bytes:
+        return _encode(await allowed(storage, decode(stored.value), wish, address))
+
+    while True:
+        with contextlib.suppress(KeyMissing):
+            return decode((await storage.update(KEY, changed)).value)
+        if (choice := await allowed(storage, INHERITED, wish, address)) == INHERITED:
+            return choice
+        with contextlib.suppress(KeyExists):
+            await storage.create(KEY, _encode(choice))
+            return choice
+
+
+async def allowed(storage: Storage, before: Choice, wish: Wish, address: str) -> Choice:
+    """The choice after a wish, if the cluster can follow it. Raises StorageError, BadSetting."""
+    if (after := before.after(wish)) == before:
+        return before
+    kept = {key_prefix(kind.storage or kind.resource) for kind in served(after)}
+    for r in (kind.storage or kind.resource for kind in served(before)):
+        if key_prefix(r) not in kept and (await storage.list(key_prefix(r), limit=1)).items:
+            flag = '--runtime-config' if after.gates == before.gates else '--feature-gates'
+            raise BadSetting(f'{flag}: {r.qualified} would no longer be served; delete all of them first')
+    for lease in (await storage.list(MASTER_LEASES)).items if after.release != before.release else ():
+        if (other := lease.key.removeprefix(MASTER_LEASES)) != address and 'release' not in orjson.loads(lease.value):
+            raise BadSetting(
+                f'--kubernetes-version: the API server at {other} runs a Kubeling that serves only {before.release}; '
+                'upgrade it first'
+            )
+    return after
+
+
+def _encode(choice: Choice) -> bytes:
+    return orjson.dumps({'metadata': {'name': 'choice'}, **asdict(choice)})

@@ -1,0 +1,47 @@
+"""`/kubeling/release`: show the cluster's release, check a move to another one, and make it."""
+
+from __future__ import annotations
+
+import orjson
+
+from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
+from kapi.release import apis, check, record
+from kapi.server import bodies
+from kapi.server.context import Context, Reply
+from kcore.features.choice import CHECK_PATH, PATH, Wish, parse
+from kcore.tasks import BadSetting
+
+FINDINGS_MAX = 2_000
+
+
+async def route(ctx: Context) -> Reply:
+    """Raises BadRequest for a wish that cannot be fulfilled."""
+    server, asked = ctx.server, (ctx.raw.method, ctx.info.path)
+    address = server.config.advertise or server.config.listen
+    if asked == ('GET', PATH):
+        return Reply(orjson.dumps(server.choice))
+    if asked not in {('PUT', PATH), ('POST', CHECK_PATH)}:
+        raise MethodNotAllowed if ctx.info.path in {PATH, CHECK_PATH} else UnknownPath(ctx.info.path)
+    try:
+        wish = parse(Wish, bodies.parse_object(await bodies.read_body(ctx), 'application/json')[0])
+    except ValueError as e:
+        raise BadRequest(str(e)) from e
+    try:
+        if ctx.info.path == CHECK_PATH:
+            return await _check(ctx, wish, address)
+        if not server.follows_record:
+            raise BadSetting('a test cluster keeps its release; start another one from its snapshot')
+        return Reply(orjson.dumps(await record.change(server.cache, wish, address)))
+    except BadSetting as e:
+        raise BadRequest(str(e)) from e
+
+
+async def _check(ctx: Context, wish: Wish, address: str) -> Reply:
+    server = ctx.server
+    await server.cache.fresh()
+    target = await record.allowed(server.cache, server.choice, wish, address)
+    found = [*check.of_clients(server.deprecated_uses, apis.served(target))]
+    found += [one async for one in check.of_objects(server.cache, server.catalog, target.gates, server.env.disk)]
+    found.sort(key=lambda finding: finding.verdict != 'refused')
+    listed = [finding._asdict() for finding in found[:FINDINGS_MAX]]
+    return Reply(orjson.dumps({'from': server.choice, 'to': target, 'findings': listed, 'total': len(found)}))

@@ -1,0 +1,46 @@
+"""Runs a part of a component under the cluster's gates, and starts it again when they change."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import structlog
+
+from kclient.api import Client
+from kclient.errors import ClientError
+from kcore import tasks
+from kcore.backoff import Backoff
+from kcore.features.gates import HEADER
+
+log = structlog.get_logger('kclient.release')
+
+
+async def following(client: Client, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
+    """Run `work` until it returns. `client.release.gates` are the cluster's during each run."""
+    await _ask(client)
+    while True:
+        gates = client.release.gates
+        async with asyncio.TaskGroup() as group:
+            both = tasks.start(group, 'work', work()), tasks.start(group, 'release', client.release.changed(gates))
+            await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+            for task in both:
+                task.cancel()
+        if client.release.gates == gates:
+            return
+        log.info('the cluster serves another release', release=client.release.gates.text)
+
+
+async def _ask(client: Client) -> None:
+    """Ask until a server answers. The client may have had no watch for a long time."""
+    backoff = Backoff(0.1, 5.0, client.env.rng)
+    while True:
+        try:
+            async with await client.request('GET', '/version') as response:
+                if response.status in {200, 404}:
+                    return client.release.hear(response.headers.get(HEADER))
+                log.warning('the release is not known yet', err=f'status {response.status}')
+        except ClientError as e:
+            log.warning('the release is not known yet', err=str(e))
+        await asyncio.sleep(backoff.next())

@@ -1,0 +1,101 @@
+"""What the owner of a cluster has chosen: the release, the feature gates and the APIs. It is kept in the store."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, fields, replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+from kcore.env import Disk
+from kcore.features.gates import DEFAULT, Gates, gates_of, minor_of
+from kcore.features.table import OLDEST
+from kcore.statefile import read_state
+from kcore.tasks import BadSetting
+
+PATH = '/kubeling/release'
+"""GET gives the `Choice` that an API server serves, and PUT takes a `Wish`."""
+CHECK_PATH = f'{PATH}/check'
+"""POST takes a `Wish`, and answers with what it would deprecate or refuse."""
+
+
+@dataclass(frozen=True, slots=True)
+class Wish:
+    """The three options of a command. One that is None keeps the cluster's value; a given list replaces the old one."""
+
+    release: str | None = None
+    feature_gates: tuple[str, ...] | None = None
+    runtime_config: tuple[str, ...] | None = None
+
+    def __bool__(self) -> bool:
+        return self != Wish()
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    release: str = DEFAULT.release
+    feature_gates: tuple[str, ...] = ()
+    runtime_config: tuple[str, ...] = ()
+    is_inherited: bool = False
+    """Whether the cluster is older than this record. It keeps the kinds that Kubeling served ahead of Kubernetes."""
+
+    @property
+    def gates(self) -> Gates:
+        """Raises BadSetting."""
+        return gates_of(self.release, self.feature_gates)
+
+    @staticmethod
+    def of(wish: Wish) -> Choice:
+        """The choice of a new cluster. Raises BadSetting."""
+        return Choice(f'1.{OLDEST}').after(replace(wish, release=wish.release or DEFAULT.release))
+
+    def after(self, wish: Wish) -> Choice:
+        """This choice with a wish fulfilled. Raises BadSetting."""
+        minor = minor_of(wish.release or self.release)
+        if minor < minor_of(self.release):
+            raise BadSetting(
+                f'--kubernetes-version: the cluster is at {self.release} and cannot move down to 1.{minor}, which may '
+                'not read its objects; restore an earlier backup, or create another cluster'
+            )
+        settings = self.feature_gates if wish.feature_gates is None else wish.feature_gates
+        apis = self.runtime_config if wish.runtime_config is None else wish.runtime_config
+        try:
+            return Choice(gates_of(f'1.{minor}', settings).release, settings, apis, self.is_inherited)
+        except BadSetting as e:
+            if wish.feature_gates is None:
+                raise BadSetting(f"{e}. The cluster has {','.join(settings)}; give another list, or ''") from None
+            raise
+
+    def __str__(self) -> str:
+        lists = {'feature-gates': self.feature_gates, 'runtime-config': self.runtime_config}
+        flags = ' '.join(f'--{name} {",".join(values)}' for name, values in lists.items() if values)
+        return f'Kubernetes {self.release}' + (f' with {flags}' if flags else '')
+
+
+INHERITED = Choice(f'1.{OLDEST}', is_inherited=True)
+"""The choice of a cluster whose store has objects and no record."""
+Record = TypeVar('Record', Choice, Wish)
+
+
+def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
+    """Read the JSON form of a choice or a wish. Keys that a later Kubeling adds are ignored. Raises ValueError."""
+    values = {field.name: given[field.name] for field in fields(form) if given.get(field.name) is not None}
+    for name, value in values.items():
+        if isinstance(value, list | tuple) and all(isinstance(item, str) for item in value):
+            values[name] = tuple(value)
+        if not isinstance(values[name], type(getattr(INHERITED, name))):
+            raise ValueError(f'{name} has the wrong type')
+    return form(**values)
+
+
+def load(disk: Disk, path: Path, form: type[Record]) -> Record | None:
+    """Read a choice or a wish from a file; None if that is missing or damaged. The store has the true choice."""
+    try:
+        return parse(form, read_state(disk, path))
+    except (FileNotFoundError, ValueError):
+        return None
+
+
+def wish_file(choice_file: Path) -> Path:
+    """Where `kctl` leaves a wish for an API server with this `--release-file`."""
+    return choice_file.with_suffix('.wish')

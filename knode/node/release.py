@@ -1,0 +1,38 @@
+"""The agent remembers the cluster's gates, because it runs static and known pods while the API is away."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import structlog
+
+from kclient.release import Release
+from kcore.env import Disk
+from kcore.features.gates import announced
+from kcore.statefile import read_state, write_state
+from knode.node.keeper import CIDR_FILE
+
+log = structlog.get_logger('knode.node')
+
+FILE = 'release.json'
+
+
+def remember(release: Release, disk: Disk, data_dir: Path) -> None:
+    """Start from the saved gates, and save each change. A node that is older than the file ran the oldest release."""
+    file = data_dir / FILE
+
+    def save() -> None:
+        try:
+            write_state(disk, file, {'gates': release.gates.text}, sync=False)
+        except OSError as e:
+            log.warning('the release was not saved', err=str(e))
+
+    try:
+        saved = announced(read_state(disk, file)['gates'])
+    except (FileNotFoundError, ValueError):
+        saved = None
+    if not release.known.is_set():
+        release.gates = saved or (announced('') if disk.exists(data_dir / CIDR_FILE) else release.gates)
+    if release.gates != saved:
+        save()
+    release.on_change(save)

@@ -1,0 +1,54 @@
+"""The tables of `docs/releases.md`, from `kcore/features/table.py`. `python -m scripts.flags` writes them."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from kcore.features.gates import gates_of
+from kcore.features.table import GATES, RELEASES, RULES, Gate
+from kcore.tasks import BadSetting
+
+PAGE = Path(__file__).resolve().parents[2] / 'docs' / 'releases.md'
+MARK = '<!-- The rest of this page is generated: python -m scripts.flags -->\n'
+
+
+def state(name: str, minor: int) -> str:
+    is_open = gates_of(f'1.{minor}').is_open(name)
+    word = 'on' if is_open else 'off'
+    try:
+        gates_of(f'1.{minor}', [f'{name}={not is_open}'])
+    except BadSetting:
+        return word
+    return f'**{word}**'
+
+
+def listed(title: str, names: Iterable[str]) -> str:
+    return textwrap.fill(f'{title} {", ".join(names)}.', 130, break_long_words=False) + '\n'
+
+
+def rule(text: str, gate: Gate) -> str:
+    return text if gate.closes is None else f'{text} (until 1.{gate.closes - 1})'
+
+
+def tables() -> Iterator[str]:
+    rows = {name: [state(name, minor) for minor in RELEASES] for name in sorted(GATES, key=str.lower)}
+    yield '## Gates\n'
+    yield 'The table has the defaults. `--feature-gates` can change those in bold.\n'
+    yield '| gate | ' + ' | '.join(f'1.{minor}' for minor in RELEASES) + ' |'
+    yield '|---' * (len(RELEASES) + 1) + '|'
+    for name, states in rows.items():
+        if {*states} not in ({'on'}, {'off'}):
+            yield f'| {name} | {" | ".join(states)} |'
+    yield ''
+    yield listed('Always on:', (name for name, states in rows.items() if {*states} == {'on'}))
+    yield listed('Always off:', (name for name, states in rows.items() if {*states} == {'off'}))
+    yield '## Changes without a gate\n'
+    yield '| from | change |\n|---|---|'
+    for minor in RELEASES:
+        yield from (f'| 1.{minor} | {rule(text, gate)} |' for text, gate in RULES.items() if gate.opens == minor)
+
+
+def page() -> str:
+    return PAGE.read_text().partition(MARK)[0] + MARK + '\n' + '\n'.join(tables()) + '\n'

@@ -1,0 +1,69 @@
+"""A data directory of release 0.2.0 moves from Kubernetes 1.33 to the newest release, with real processes."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from kcore.features.gates import DEFAULT
+from tests.e2e.conftest import ROOT
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300), pytest.mark.needs('history', 'minutes')]
+
+TEMPLATE = {
+    'metadata': {'labels': {'app': 'web'}},
+    'spec': {'containers': [{'name': 'c', 'image': 'pause'}], 'hostNetwork': False, 'terminationGracePeriodSeconds': 0},
+}
+WEB = {
+    'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': {'name': 'web'},
+    'spec': {'selector': {'matchLabels': {'app': 'web'}}, 'template': TEMPLATE},
+}  # fmt: skip
+
+
+def running(cluster):
+    """What a rollout or a restart would change."""
+    return [
+        (
+            o['metadata']['uid'],
+            [(c['containerID'], c['restartCount']) for c in o['status'].get('containerStatuses', ())],
+        )
+        for o in cluster.get('replicasets,pods')['items']
+    ]
+
+
+def test_an_old_directory_keeps_its_release_until_it_is_moved_while_its_pods_run(new_cluster, tmp_path):
+    old = tmp_path / 'old'
+    old.mkdir()
+    archive = subprocess.run(['git', '-C', ROOT, 'archive', '7e61afc', 'k*'], capture_output=True, check=True)
+    subprocess.run(['tar', '-xC', old], input=archive.stdout, check=True)
+    cluster = new_cluster()
+    where = ('--data-dir', str(cluster.data))
+    start = ('up', *where, f'--port-base={cluster.port_base}', '--stores=1', '--nodes=1')
+    cluster.run('env', '-C', str(old), sys.executable, '-m', 'kctl', 'cluster', *start)
+    cluster.kctl('apply', '-f', '-', stdin=json.dumps(WEB))
+    cluster.kctl('rollout', 'status', 'deployment/web')
+    cluster.down()
+
+    cluster.up()
+    cluster.kctl('rollout', 'status', 'deployment/web')
+    assert 'The cluster serves Kubernetes 1.33.' in cluster.kctl('cluster', 'status', *where).stdout
+    newest = f'--kubernetes-version={DEFAULT.release}'
+    assert '`kctl upgrade` with these options' in cluster.up(newest, check=False).stderr
+    before = running(cluster)
+
+    assert f'✓ the cluster serves Kubernetes {DEFAULT.release}' in cluster.kctl('upgrade', *where, newest).stdout
+    assert cluster.get('node/node-1')['status']['nodeInfo']['kubeletVersion'].startswith(f'v{DEFAULT.version}-')
+    cluster.kctl('scale', 'deployment/web', '--replicas=2')
+    cluster.kctl('rollout', 'status', 'deployment/web')
+    after = running(cluster)
+    assert len(after) == 3
+    assert all(one in after for one in before)
+
+    assert (
+        'cannot move down'
+        in cluster.kctl('cluster', 'restart', *where, '--kubernetes-version=1.35', check=False).stderr
+    )
+    assert f'Server Version: v{DEFAULT.version}' in cluster.kctl('version').stdout

@@ -1,0 +1,72 @@
+"""Gates by release and flag, the form in which they travel, and the rules of a change."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcore.features.choice import INHERITED, Choice, Wish, parse
+from kcore.features.gates import DEFAULT, announced, gates_of
+from kcore.tasks import BadSetting
+
+
+@pytest.mark.parametrize(
+    ('release', 'settings', 'is_open'),
+    [
+        ('1.33', [], False),
+        ('v1.34.2', [], True),
+        ('', [], True),
+        ('1.33', ['PodLevelResources=T'], True),
+        ('1.34', ['PodLevelResources=true', ' PodLevelResources = 0 '], False),
+    ],
+)
+def test_a_gate_has_the_default_of_its_release_unless_the_flag_changes_it(release, settings, is_open):
+    gates = gates_of(release, settings)
+    assert gates.is_open('PodLevelResources') is is_open
+    assert announced(gates.text) is gates
+
+
+@pytest.mark.parametrize(
+    ('release', 'setting', 'why'),
+    [
+        ('1.32', '', 'serves Kubernetes 1.33 to'),
+        ('latest', '', 'not "latest"'),
+        ('1.35', 'Teleport=true', 'no gate "Teleport"'),
+        ('1.35', 'empty creationTimestamp is omitted=false', 'no gate'),
+        ('1.35', 'ContainerStopSignals=true', 'ContainerStopSignals is always off'),
+        ('1.37', 'HPAConfigurableTolerance=false', 'HPAConfigurableTolerance is always on'),
+        ('1.35', 'PodLevelResources=maybe', 'write PodLevelResources=true'),
+    ],
+)
+def test_what_is_not_implemented_is_refused_by_name(release, setting, why):
+    with pytest.raises(BadSetting, match=why):
+        gates_of(release, [setting])
+
+
+def test_a_component_takes_what_it_knows_of_a_later_or_an_earlier_servers_gates():
+    assert announced('') is announced('nonsense,,=') is gates_of('1.33')
+    assert announced('1.99,Teleport=true') is DEFAULT
+    assert announced('1.34,Teleport=true,PodLevelResources=false').changed == {'PodLevelResources'}
+
+
+def test_a_wish_changes_only_what_it_names():
+    chosen = Choice.of(Wish('v1.33.4', ('PodLevelResources=false',), ('batch/v1=false',)))
+    moved = chosen.after(Wish('1.35'))
+    assert moved == Choice('1.35', ('PodLevelResources=false',), ('batch/v1=false',))
+    assert not moved.gates.is_open('PodLevelResources')
+    assert moved.after(Wish(feature_gates=())) == Choice('1.35', (), ('batch/v1=false',))
+    assert Choice.of(Wish()).gates is DEFAULT
+    assert INHERITED.after(Wish('1.34')).is_inherited
+
+
+def test_a_move_down_and_a_move_to_a_release_that_locks_a_chosen_gate_are_refused():
+    chosen = Choice('1.35', ('HPAConfigurableTolerance=false',))
+    with pytest.raises(BadSetting, match=r'at 1\.35 and cannot move down to 1\.34'):
+        chosen.after(Wish('1.34'))
+    with pytest.raises(BadSetting, match='The cluster has HPAConfigurableTolerance=false'):
+        chosen.after(Wish('1.37'))
+
+
+@pytest.mark.parametrize('given', [{'release': 1.35}, {'feature_gates': 'a=true'}, {'runtime_config': [1]}])
+def test_a_wish_with_a_value_of_the_wrong_type_is_refused(given):
+    with pytest.raises(ValueError, match='wrong type'):
+        parse(Wish, given)

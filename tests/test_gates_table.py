@@ -1,0 +1,53 @@
+"""The table of gates is the only place that knows what holds in which release, and it has no idle row."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from kcore.features.table import GATES, OLDEST, RULES
+from scripts import flags
+from scripts.generators import gates
+from tests.test_tidy import ALL
+
+OUTSIDE = {name: path for name, path in ALL.items() if not name.startswith('kcore.features')}
+_NUMBER = re.compile(r"gates\.minor|\b(NEWEST|OLDEST)\b|'v?1\.3\d")
+_ORDER = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
+
+
+def comparisons(source: str) -> Iterator[str]:
+    """The comparisons that have a release's number in them, or that order releases."""
+    if _NUMBER.search(source) or 'gates.release' in source:
+        for node in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Compare)):
+            text, orders = ast.unparse(node), any(isinstance(op, _ORDER) for op in node.ops)
+            if _NUMBER.search(text) or (orders and 'gates.release' in text):
+                yield text
+
+
+def test_no_code_outside_the_table_compares_release_numbers() -> None:
+    assert [(name, text) for name, path in OUTSIDE.items() for text in comparisons(path.read_text())] == []
+
+
+@pytest.mark.parametrize(
+    'source', ['self.gates.minor >= 35', "gates.release == '1.33'", 'gates.release < b', 'n == NEWEST']
+)
+def test_a_comparison_of_releases_is_found(source: str) -> None:
+    assert [*comparisons(source)] == [source]
+
+
+def test_each_question_has_a_row() -> None:
+    source, rows = ''.join(path.read_text() for path in OUTSIDE.values()), GATES | RULES
+    assert {*re.findall(r"\bgates\.is_open\('([^']+)'\)", source)} <= rows.keys()
+
+
+def test_no_rule_is_settable_or_always_open() -> None:
+    assert [
+        n for n, g in RULES.items() if g.settable or (g.opens is not None and g.opens <= OLDEST and not g.closes)
+    ] == []
+
+
+def test_the_page_of_releases_is_current() -> None:
+    assert gates.PAGE.read_text() == gates.page(), f'run `{flags.COMMAND}`'
