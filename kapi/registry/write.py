@@ -91,14 +91,19 @@ class _Status(Rules):
 class Part(Rules):
     """A write that changes some fields and ignores the rest of the request."""
 
-    copy: Callable[[Obj, Obj, Gates], None]
+    copy: Callable[..., None]
     """Copies the writable fields from the requested object to a copy of the stored one."""
-    validate: Callable[[Obj, Obj, Gates], Iterable[Invalid]] | None = None
+    validate: Callable[..., Iterable[Invalid]] | None = None
     """Validates the new object against the old one, instead of the kind's own validation."""
     counts_generation: bool = True
     """A change of the spec raises `metadata.generation`."""
     fields: Obj = field(default_factory=dict)
     """The fields that an apply can own, as FieldsV1 with `*` for any item of a list. Empty means all."""
+    takes_gates: bool = False
+    """Whether `copy` and `validate` take the cluster's gates after their two objects."""
+
+    def _more(self, kind: Kind) -> tuple[Gates, ...]:
+        return (kind.strategy.gates,) if self.takes_gates else ()
 
     def endpoint(self, kind: Kind) -> Endpoint:
         return Endpoint(only=self.fields)
@@ -107,14 +112,14 @@ class Part(Rules):
         shaped = clone(old)
         if managed := new['metadata'].get('managedFields'):  # an apply has updated them already
             shaped['metadata']['managedFields'] = managed
-        self.copy(new, shaped, kind.strategy.gates)
+        self.copy(new, shaped, *self._more(kind))
         return shaped
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         normalise(kind, new, old)
         if self.counts_generation:
             metadata.bump_generation(new, old)
-        return self.validate(new, old, kind.strategy.gates) if self.validate is not None else ()
+        return self.validate(new, old, *self._more(kind)) if self.validate is not None else ()
 
 
 WHOLE: Rules = _Whole()

@@ -47,9 +47,12 @@ def _validate_namespace(new: Obj, old: Obj, gates: Gates) -> Iterable[Invalid]:
     return namespace.KIND.under(gates).strategy.validate(new, old)
 
 
-EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral)
+EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral, takes_gates=True)
 _RESIZED: Obj = {'*': {'f:resources': {}, 'f:resizePolicy': {}}}
 CONTAINER_RESOURCES = Part(
-    _copy_resources, pod_resize, fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED}}
+    _copy_resources,
+    pod_resize,
+    fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED}},
+    takes_gates=True,
 )
-NAMESPACE_FINALIZERS = Part(_copy_finalizers, _validate_namespace, counts_generation=False)
+NAMESPACE_FINALIZERS = Part(_copy_finalizers, _validate_namespace, counts_generation=False, takes_gates=True)
