@@ -66,12 +66,12 @@ def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]
     """Judge the object as if it were created again, as its manifest or its controller may do at any time."""
     now, then = kind.strategy, later.strategy
     if errors := [*then.validate(obj, None)]:
-        known = {error.field for error in now.validate(obj, None)}  # a message may be reworded
+        known = {error.field for error in now.validate(obj, None)}  # fields, because a message may be reworded
         yield from (('refused', f'{e.field}: {e.message}') for e in errors if e.field not in known)
     if warnings := [*then.warnings(obj, None)]:
-        known = {*now.warnings(obj, None)}
+        known = {text.partition(': ')[0] for text in now.warnings(obj, None)} | {error.field for error in errors}
         for text in warnings:
-            if 'deprecated' in text or text not in known:
+            if 'deprecated' in text or text.partition(': ')[0] not in known:
                 yield 'deprecated' if 'deprecated' in text else 'warning', text
     if later.deprecation and not (later.gate or later.edition or _COMPONENT_MANAGERS.issuperset(_managers(obj))):
         yield 'deprecated', later.deprecation

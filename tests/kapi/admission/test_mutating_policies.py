@@ -38,9 +38,11 @@ def configmap(name: str = 'c', **data: str) -> Obj:
     return {'metadata': {'name': name, 'labels': {'a': 'b'}}, 'data': data or {'k': 'v'}}
 
 
-async def test_a_request_for_a_mutating_policy_warns_which_release_has_the_kind(api: Any):
-    for plural in ('mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'):
-        assert 'available in v1.36+' in (await api.get(f'{GROUP}/{plural}')).headers['Warning']
+async def test_a_request_for_a_mutating_policy_warns_which_release_has_the_kind(serve: Any) -> None:
+    async with serve(kubernetes_version='1.33', runtime_config='api/all=true') as world:
+        api = await world.user('admin', 'system:masters')
+        for plural in ('mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'):
+            assert 'available in v1.36+' in (await api.get(f'{GROUP}/{plural}')).headers['Warning']
 
 
 async def test_an_apply_configuration_is_merged_by_the_schema(api: Any):
