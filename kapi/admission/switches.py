@@ -14,7 +14,18 @@ from kcore.tasks import BadSetting
 
 OFF = frozenset({'AlwaysPullImages', 'DenyServiceExternalIPs', 'OwnerReferencesPermissionEnforcement'})
 """Plugins that run only if --enable-admission-plugins names them, as upstream."""
-OWN = frozenset({'CertificateRequests', 'FaultRules', 'InProcess', 'MachinePrograms', 'RbacEscalation', 'TokenSecret'})
+OWN = frozenset(
+    {
+        'CertificateRequests',
+        'DeviceRights',
+        'DeviceTaintTimes',
+        'FaultRules',
+        'InProcess',
+        'MachinePrograms',
+        'RbacEscalation',
+        'TokenSecret',
+    }
+)
 """Plugins that cannot be disabled. Upstream has them outside of admission, or under other names."""
 GATED = frozenset({'ClusterTrustBundleAttest', 'PodTopologyLabels'})
 """Plugins that upstream enables, but that act only behind closed feature gates. The flags accept their names."""

@@ -53,6 +53,7 @@ from kapi.kinds.networking import ingress, ingressclass, ipaddress, networkpolic
 from kapi.kinds.node import runtimeclass
 from kapi.kinds.policy import poddisruptionbudget
 from kapi.kinds.rbac import clusterrole, clusterrolebinding, role, rolebinding
+from kapi.kinds.resource import deviceclass, devicetaintrule, resourceclaim, resourceclaimtemplate, resourceslice
 from kapi.kinds.scheduling import priorityclass
 from kapi.kinds.storage import csidriver, csinode, csistoragecapacity, storageclass, volumeattachment
 from kapi.registry.kind import Kind
@@ -103,6 +104,11 @@ KINDS: tuple[Kind, ...] = (
     clusterrolebinding.KIND,
     certificatesigningrequest.KIND,
     runtimeclass.KIND,
+    deviceclass.KIND,
+    devicetaintrule.KIND,
+    resourceclaim.KIND,
+    resourceclaimtemplate.KIND,
+    resourceslice.KIND,
     customresourcedefinition.KIND,
     apiservice.KIND,
 )

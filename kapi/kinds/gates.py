@@ -23,6 +23,7 @@ _POD_SPECS = {
     ),
 }
 _CONTAINERS = 'containers|initContainers|ephemeralContainers'
+_REQUESTS, _RESULTS = 'requests.exactly|firstAvailable', 'allocation.devices.results'
 _STATUSES = 'status.containerStatuses|initContainerStatuses|ephemeralContainerStatuses'
 _PROBES = f'{_CONTAINERS}.livenessProbe|readinessProbe|startupProbe'
 _FILE_USERS = (
@@ -36,7 +37,9 @@ _FILE_USERS = (
 @dataclass(frozen=True)
 class Gated:
     fields: Mapping[str, Sequence[str]]
-    """Paths by kind, or by `PodSpec` for all kinds that have one. A path passes through lists; `|` gives a choice."""
+    """Paths by kind, or by `PodSpec` for all kinds that have one. A path passes through lists; `|` gives a choice,
+    and `*` stands for every key of a map.
+    """
     drop: Callable[[Obj], None] | None = None
     """Drops the feature from the object or its pod spec, for gates that must remove more than their fields."""
     since: str = ''
@@ -66,6 +69,14 @@ def _is_sidecar(path: Steps, value: Any) -> bool:
 def _drop_foreign_source(claim: Obj) -> None:
     if get_path(claim, 'spec.dataSourceRef.namespace'):
         del claim['spec']['dataSourceRef']
+
+
+def _of_claims(*paths: str, status: Sequence[str] = ()) -> dict[str, list[str]]:
+    """Paths below `devices` in the spec of claims and of their templates, and paths in the status of claims."""
+    return {
+        'ResourceClaim': [*(f'spec.devices.{path}' for path in paths), *(f'status.{path}' for path in status)],
+        'ResourceClaimTemplate': [f'spec.spec.devices.{path}' for path in paths],
+    }
 
 
 FIELDS = {
@@ -101,8 +112,45 @@ FIELDS = {
     'DeploymentReplicaSetTerminatingReplicas': Gated(
         dict.fromkeys(('Deployment', 'ReplicaSet'), ('status.terminatingReplicas',))
     ),
-    'DRAExtendedResource': Gated({'Pod': ['status.extendedResourceClaimStatus']}),
-    'DRANodeAllocatableResources': Gated({'Pod': ['status.nodeAllocatableResourceClaimStatuses']}),
+    'DRAAdminAccess': Gated(_of_claims('requests.exactly.adminAccess', status=[f'{_RESULTS}.adminAccess'])),
+    'DRAConsumableCapacity': Gated(
+        _of_claims(
+            f'{_REQUESTS}.capacity',
+            'constraints.distinctAttribute',
+            status=[f'{_RESULTS}.shareID|consumedCapacity', 'devices.shareID'],
+        )
+        | {'ResourceSlice': ['spec.devices.allowMultipleAllocations', 'spec.devices.capacity.*.requestPolicy']}
+    ),
+    'DRADerivedAttributes': Gated(_of_claims(f'{_REQUESTS}.derivedAttributes')),
+    'DRADeviceBindingConditions': Gated(
+        _of_claims(status=[f'{_RESULTS}.bindingConditions|bindingFailureConditions'])
+        | {'ResourceSlice': ['spec.devices.bindingConditions|bindingFailureConditions|bindsToNode']}
+    ),
+    'DRADeviceCompatibilityGroups': Gated({'ResourceSlice': ['spec.devices.consumesCounters.compatibilityGroups']}),
+    'DRADeviceTaints': Gated(_of_claims(f'{_REQUESTS}.tolerations') | {'ResourceSlice': ['spec.devices.taints']}),
+    'DRAExtendedResource': Gated(
+        {'DeviceClass': ['spec.extendedResourceName'], 'Pod': ['status.extendedResourceClaimStatus']}
+    ),
+    'DRAListTypeAttributes': Gated({'ResourceSlice': ['spec.devices.attributes.*.bools|ints|strings|versions']}),
+    'DRANodeAllocatableResources': Gated(
+        {
+            'Pod': ['status.nodeAllocatableResourceClaimStatuses'],
+            'ResourceSlice': ['spec.devices.nodeAllocatableResourceMappings|nodeAllocatableResources'],
+        }
+    ),
+    'DRAOptionalNodeOperations': Gated(
+        _of_claims(status=[f'{_RESULTS}.skipNodeOperations']) | {'ResourceSlice': ['spec.skipNodeOperations']}
+    ),
+    'DRAPartitionableDevices': Gated(
+        {
+            'ResourceSlice': [
+                'spec.sharedCounters|perDeviceNodeSelection',
+                'spec.devices.consumesCounters|nodeName|nodeSelector|allNodes',
+            ]
+        }
+    ),
+    'DRAPartitionableDevicesType': Gated({'ResourceSlice': ['spec.partitionTypeAttribute']}),
+    'DRAPrioritizedList': Gated(_of_claims('requests.firstAvailable')),
     'DynamicResourceAllocation': Gated(
         {'PodSpec': ['resourceClaims', f'{_CONTAINERS}.resources.claims'], 'Pod': ['status.resourceClaimStatuses']}
     ),
@@ -217,6 +265,8 @@ def _touches(value: Any, tree: Tree, old: Obj) -> bool:
     for holder in value if isinstance(value, list) else (value,):
         for key in holder.keys() & tree.keys():
             part, below = holder[key], tree[key]
+            if '*' in below and part:
+                part, below = [*part.values()], below['*']
             if part is not None and part != old.get(key) and (not below or (part and _touches(part, below, {}))):
                 return True
     return False
@@ -225,7 +275,7 @@ def _touches(value: Any, tree: Tree, old: Obj) -> bool:
 def _find(value: Any, path: Steps) -> Iterator[tuple[Obj, str]]:
     """Each place that has the field: its holder and its key."""
     for holder in value if isinstance(value, list) else (value or {},):
-        for key in path[0]:
+        for key in holder if path[0] == ('*',) else path[0]:
             if len(path) > 1:
                 yield from _find(holder.get(key), path[1:])
             elif holder.get(key) is not None:

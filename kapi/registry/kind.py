@@ -112,6 +112,8 @@ class Kind:
     """Sort key of the rows of a list; None: in the order of names."""
     selectable: Mapping[str, str | TextOf] = field(default_factory=dict)
     """Field selector label → dotted path or function, beyond metadata.name and metadata.namespace."""
+    selectable_gates: Mapping[str, str] = field(default_factory=dict)
+    """The labels of `selectable` that exist only while a gate is open."""
     conversion: Conversion | None = None
     """Converts between the stored and the served version; None if they are the same."""
     storage: Resource | None = None
@@ -140,6 +142,11 @@ class Kind:
                 self,
                 strategy=self.strategy.under(gates),
                 columns=tuple(c for c in self.columns if c.is_shown(gates)),
+                selectable={
+                    label: source
+                    for label, source in self.selectable.items()
+                    if label not in self.selectable_gates or gates.is_open(self.selectable_gates[label])
+                },
                 alias=self.alias and replace(self.alias, stored=self.alias.stored.under(gates)),
                 _gates=gates,
             )

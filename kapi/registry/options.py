@@ -54,13 +54,15 @@ class WriteOptions:
     field_manager: str = ''
     field_validation: Validation = 'Warn'
     force: bool | None = None
+    patches: bool = False
+    """The request's verb is `patch`."""
 
 
 def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = False) -> WriteOptions:
     """Parse a write's options. `kind` is CreateOptions, UpdateOptions or PatchOptions, and is named in the 422."""
     agent = user_agent.partition('/')[0][:FIELD_MANAGER_CHARS_MAX]
     if not query and not applies:
-        return WriteOptions(field_manager=agent)
+        return WriteOptions(field_manager=agent, patches=kind == 'PatchOptions')
     manager = text(query, 'fieldManager')
     broken: list[Invalid] = []
     if applies and not manager:
@@ -78,6 +80,7 @@ def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = F
         field_manager=manager or agent,
         field_validation=validation,  # type: ignore[arg-type]
         force=flag(query, 'force') if 'force' in query else None,
+        patches=kind == 'PatchOptions',
     )
 
 

@@ -23,6 +23,8 @@ EXTENDED_CLAIM = 'resource.kubernetes.io/extended-resource-claim'
 """The annotation of a claim that the scheduler has made for a pod's extended resources."""
 CLASS_PREFIX = 'deviceclass.resource.kubernetes.io/'
 """With the name of any DeviceClass, this gives an extended resource."""
+OWN_DRIVERS = '.kubeling.dev'
+"""The end of the driver's name of devices that a node declares without one."""
 RESULTS_MAX = 32
 """The most devices of one claim."""
 
@@ -68,6 +70,11 @@ def reservation(pod: Obj) -> Obj:
 def results_of(claim: Obj) -> list[Obj]:
     """The devices that are allocated to a claim."""
     return get_path(claim, 'status.allocation.devices.results') or []
+
+
+def share_of(device: Obj) -> tuple[str, ...]:
+    """What identifies an allocated device or a driver's report about it: driver, pool, device and share."""
+    return tuple(device.get(key) or '' for key in ('driver', 'pool', 'device', 'shareID'))
 
 
 def rule_selects(rule: Obj, driver: str, pool: str, device: str) -> bool:

@@ -5,13 +5,24 @@ A resource is named as quotas name it: `pods`, `jobs.batch`. Source: pkg/quota/v
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any
 
 import orjson
 
-from kcore.meta.objects import Obj, is_pod_finished, spec_of, status_of
+from kcore.meta.devices import CLASS_PREFIX, EXTENDED_CLAIM, RESOURCECLAIMS, RESULTS_MAX, extended_claim_name
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    controller_of,
+    get_path,
+    is_pod_finished,
+    name_of,
+    spec_of,
+    status_of,
+    uid_of,
+)
 from kcore.meta.podresources import exactly, pod_total
 
 Amounts = dict[str, Decimal]
@@ -19,6 +30,8 @@ PENDING = 'quota.kubeling.dev/pending'
 """The annotation in which admission keeps its reservations."""
 ONE = Decimal(1)
 STORAGE_CLASS = '.storageclass.storage.k8s.io/'
+DEVICE_CLASS = '.deviceclass.resource.k8s.io/devices'
+DEVICE_CLAIMS = RESOURCECLAIMS.qualified
 _LEGACY_CLASS = 'volume.beta.kubernetes.io/storage-class'
 PLAIN = frozenset(
     ('configmaps', 'secrets', 'services', 'replicationcontrollers', 'resourcequotas', 'persistentvolumeclaims')
@@ -27,7 +40,46 @@ PLAIN = frozenset(
 _STANDARD = frozenset({'cpu', 'memory', 'ephemeral-storage'})
 
 
-def usage_of(resource: str, obj: Obj) -> Amounts:
+class ExtendedDevices:
+    """Counts the devices of a namespace's claims as the extended resources that their classes stand for."""
+
+    def __init__(self, classes: Iterable[Obj], claims: Iterable[Obj], pod: Callable[[str], Obj | None]) -> None:
+        """pod: finds a pod of the namespace by its name."""
+        self._names = {name_of(one): spec_of(one).get('extendedResourceName') for one in classes}
+        self._pod = pod
+        self._oldest: dict[str, str] = {}
+        """The name of the first claim that says it serves a pod's extended resources, by the pod's uid."""
+        for claim in sorted(claims, key=lambda one: (one['metadata']['creationTimestamp'], name_of(one))):
+            if owner := _served_pod(claim):
+                self._oldest.setdefault(owner['uid'], name_of(claim))
+
+    def usage(self, claim: Obj, by_class: Amounts) -> Amounts:
+        """What the claim adds. The devices that its pod asks for in `resources` are counted with the pod."""
+        counted, used = self._counted_with_pod(claim), dict[str, Decimal]()
+        for name, count in by_class.items():
+            for resource in filter(None, (CLASS_PREFIX + name, self._names.get(name))):
+                used[f'requests.{resource}'] = used.get(f'requests.{resource}', Decimal(0)) + count
+        return {name: max(count - counted.get(name, 0), Decimal(0)) for name, count in used.items()}
+
+    def _counted_with_pod(self, claim: Obj) -> Amounts:
+        """Anybody can annotate a claim, so only one claim of each pod is believed."""
+        owner = _served_pod(claim)
+        if owner is None or (pod := self._pod(owner['name'])) is None or uid_of(pod) != owner['uid']:
+            return {}
+        believed = extended_claim_name(pod) or self._oldest.get(owner['uid'], name_of(claim))
+        return _pod(pod) if believed == name_of(claim) else {}
+
+
+def _served_pod(claim: Obj) -> Obj | None:
+    return controller_of(claim) if annotations_of(claim).get(EXTENDED_CLAIM) == 'true' else None
+
+
+def limits_extended(hard: Iterable[str]) -> bool:
+    """Whether a quota limits an extended resource, which claims may count for besides pods."""
+    return any(name.startswith('requests.') and '/' in name for name in hard)
+
+
+def usage_of(resource: str, obj: Obj, extended: ExtendedDevices | None = None) -> Amounts:
     """Every quota resource that `obj` counts for. Raises QuantityError."""
     used: Amounts = {f'count/{resource}': ONE}
     if resource in PLAIN:
@@ -39,7 +91,20 @@ def usage_of(resource: str, obj: Obj) -> Amounts:
             used |= _service(obj)
         case 'persistentvolumeclaims':
             used |= _claim(obj)
+        case 'resourceclaims.resource.k8s.io':
+            by_class = sum_up(map(_devices, get_path(obj, 'spec.devices.requests') or ()))
+            used |= {name + DEVICE_CLASS: count for name, count in by_class.items()}
+            used |= extended.usage(obj, by_class) if extended else {}
     return used
+
+
+def _devices(request: Obj) -> Amounts:
+    """The most devices that a request can get, by class."""
+    most: Amounts = {}
+    for choice in request.get('firstAvailable') or (request['exactly'],):
+        name, count = choice['deviceClassName'], choice.get('count') or RESULTS_MAX
+        most[name] = max(most.get(name, Decimal(0)), Decimal(count))
+    return most
 
 
 def _service(obj: Obj) -> Amounts:

@@ -18,6 +18,7 @@ from kapi.admission.plugins.claim_resize import ClaimResize
 from kapi.admission.plugins.default_classes import DefaultIngressClass, DefaultStorageClass
 from kapi.admission.plugins.default_toleration_seconds import DefaultTolerationSeconds
 from kapi.admission.plugins.deny_external_ips import DenyServiceExternalIPs
+from kapi.admission.plugins.devices import DeviceRights, DeviceTaintTimes
 from kapi.admission.plugins.fault_rules import FaultRules
 from kapi.admission.plugins.in_process import InProcess
 from kapi.admission.plugins.limit_ranger import LimitRanger
@@ -80,6 +81,8 @@ def chain(needs: Needs, switches: Switches) -> Chain:
     selection = Selection(cache, needs.equivalents)
     return Chain(switches.chosen((
         NamespaceLifecycle(cache),
+        DeviceTaintTimes(needs.env),
+        DeviceRights(cache, authz, needs.gates),
         LimitRanger(cache),
         ServiceAccount(cache, needs.env),
         TokenSecret(cache, needs.tokens),
@@ -115,5 +118,5 @@ def chain(needs: Needs, switches: Switches) -> Chain:
             checking=TypeChecking(needs.find_resource, needs.node, needs.gates),
         ),
         ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
-        ResourceQuota(cache, needs.env),
+        ResourceQuota(cache, needs.env, needs.gates),
     )))  # fmt: skip

@@ -15,8 +15,9 @@ from kapi.admission.quota.ledger import QUOTAS, Change, Exceeded, Ledger
 from kapi.registry.catalog import key_prefix
 from kapi.storage.cache import Cache
 from kcore.env import Env
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, spec_of
-from kcore.meta.quota import Amounts, in_scope, usage_of
+from kcore.meta.quota import DEVICE_CLAIMS, Amounts, ExtendedDevices, in_scope, usage_of
 
 
 class ResourceQuota(Plugin):
@@ -24,8 +25,8 @@ class ResourceQuota(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     subresources = frozenset({'', 'resize'})
 
-    def __init__(self, cache: Cache, env: Env) -> None:
-        self._ledger = Ledger(cache, env)
+    def __init__(self, cache: Cache, env: Env, gates: Gates) -> None:
+        self._ledger = Ledger(cache, env, gates)
         self.configuration = cache.resource(QUOTAS)
 
     async def validate(self, a: Attributes) -> None:
@@ -41,7 +42,8 @@ class ResourceQuota(Plugin):
             if not in_scope(quota, name, a.obj):
                 continue
             counted = a.old if a.old is not None and in_scope(quota, name, a.old) else None
-            change = Change(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', _added(name, a.obj, counted))
+            added = _added(name, a.obj, counted, self._ledger.extended(quota) if name == DEVICE_CLAIMS else None)
+            change = Change(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', added)
             if name == 'pods' and (a.old is None or a.subresource or _ends(a.old) != _ends(a.obj)):
                 _insist(a, quota['metadata']['name'], _missing(hard, spec_of(a.obj)))
             if not any(what in hard and amount > 0 for what, amount in change.amounts.items()):
@@ -59,10 +61,10 @@ def _ends(pod: Obj) -> bool:
     return 'activeDeadlineSeconds' in spec_of(pod)
 
 
-def _added(resource: str, obj: Obj, counted: Obj | None) -> Amounts:
+def _added(resource: str, obj: Obj, counted: Obj | None, extended: ExtendedDevices | None) -> Amounts:
     """What the write adds to a quota. `counted` is the stored object, if the quota's scopes select it."""
-    old = usage_of(resource, counted) if counted is not None else {}
-    return {name: amount - old.get(name, Decimal(0)) for name, amount in usage_of(resource, obj).items()}
+    old = usage_of(resource, counted, extended) if counted is not None else {}
+    return {name: amount - old.get(name, Decimal(0)) for name, amount in usage_of(resource, obj, extended).items()}
 
 
 def _insist(a: Attributes, quota: str, lacking: dict[str, list[str]]) -> None:

@@ -24,10 +24,22 @@ from kapi.storage.base import KeyMissing, Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import decode, encode
 from kcore.env import Env
-from kcore.meta.gvk import Resource
+from kcore.features.gates import Gates
+from kcore.meta.devices import DEVICECLASSES, RESOURCECLAIMS
+from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.quantity import QuantityError, format, format_of, parse
-from kcore.meta.quota import PENDING, Amounts, in_scope, pending_of, sum_up, usage_of
+from kcore.meta.quota import (
+    DEVICE_CLASS,
+    PENDING,
+    Amounts,
+    ExtendedDevices,
+    in_scope,
+    limits_extended,
+    pending_of,
+    sum_up,
+    usage_of,
+)
 
 QUOTAS = '/registry/resourcequotas/'
 UNDER_WAY_S = 75.0
@@ -50,8 +62,8 @@ class Change:
 
 
 class Ledger:
-    def __init__(self, cache: Cache, env: Env) -> None:
-        self._cache = cache
+    def __init__(self, cache: Cache, env: Env, gates: Gates) -> None:
+        self._cache, self._gates = cache, gates
         self._env = env
         self._locks: dict[str, asyncio.Lock] = {}
         """One lock per quota, so that only different servers contend.
@@ -61,6 +73,22 @@ class Ledger:
 
     def quotas(self, namespace: str) -> list[Obj]:
         return [e.obj for e in self._cache.resource(QUOTAS).select(f'{QUOTAS}{namespace}/')]
+
+    def extended(self, quota: Obj) -> ExtendedDevices | None:
+        """How claims count for the quota's extended resources; None if they do not."""
+        if not (self._gates.is_open('DRAExtendedResource') and limits_extended(spec_of(quota).get('hard') or ())):
+            return None
+        namespace = quota['metadata']['namespace']
+
+        def pod(name: str) -> Obj | None:
+            entry = self._cache.peek(f'{key_prefix(PODS)}{namespace}/{name}')
+            return entry.obj if entry is not None else None
+
+        return ExtendedDevices(self._objects(DEVICECLASSES, ''), self._objects(RESOURCECLAIMS, f'{namespace}/'), pod)
+
+    def _objects(self, resource: Resource, below: str) -> list[Obj]:
+        prefix = key_prefix(resource)
+        return [entry.obj for entry in self._cache.resource(prefix).select(prefix + below)]
 
     async def reserve(self, key: str, change: Change, *, dry_run: bool) -> None:
         """Reserve the change's amounts in the quota under `key`. Raises Exceeded. A deleted quota limits nothing."""
@@ -143,18 +171,17 @@ class Ledger:
 
     def _stored(self, quota: Obj, hard: Iterable[str]) -> Amounts:
         """What the namespace holds now, of the kinds that the quota limits."""
-        namespace = quota['metadata']['namespace']
+        namespace, extended = quota['metadata']['namespace'], self.extended(quota)
         parts: list[Amounts] = []
         for resource in kinds_of(hard):
-            prefix = key_prefix(resource)
-            entries = self._cache.resource(prefix).select(f'{prefix}{namespace}/')
-            parts += [_safe_usage(resource, e.obj) for e in entries if in_scope(quota, resource.qualified, e.obj)]
+            objects = self._objects(resource, f'{namespace}/')
+            parts += [_safe_usage(resource, o, extended) for o in objects if in_scope(quota, resource.qualified, o)]
         return sum_up(parts)
 
 
-def _safe_usage(resource: Resource, obj: Obj) -> Amounts:
+def _safe_usage(resource: Resource, obj: Obj, extended: ExtendedDevices | None) -> Amounts:
     try:
-        return usage_of(resource.qualified, obj)
+        return usage_of(resource.qualified, obj, extended)
     except QuantityError:
         return {}
 
@@ -172,6 +199,8 @@ def kinds_of(hard: Iterable[str]) -> list[Resource]:
     """The resources that the entries of a quota's `hard` count."""
     found: dict[tuple[str, str], None] = {}
     for name in hard:
+        if name.endswith(DEVICE_CLASS) or limits_extended([name]):
+            found[RESOURCECLAIMS.group, RESOURCECLAIMS.plural] = None
         if name.startswith('count/'):
             plural, _, group = name.removeprefix('count/').partition('.')
             found[group, plural] = None

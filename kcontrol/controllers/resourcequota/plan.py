@@ -10,7 +10,17 @@ from decimal import Decimal
 
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of, spec_of
-from kcore.meta.quota import PLAIN, STORAGE_CLASS, Amounts, in_scope, pending_of, usage_of
+from kcore.meta.quota import (
+    DEVICE_CLAIMS,
+    DEVICE_CLASS,
+    PLAIN,
+    STORAGE_CLASS,
+    Amounts,
+    ExtendedDevices,
+    in_scope,
+    pending_of,
+    usage_of,
+)
 
 Counted = Mapping[str, Iterable[Obj]]
 """`pods`, `services`, `deployments.apps`, … → the namespace's objects."""
@@ -26,19 +36,19 @@ def resource_of(name: str) -> str:
         return 'services'
     if name == 'requests.storage' or STORAGE_CLASS in name:
         return 'persistentvolumeclaims'
-    return 'pods'
+    return DEVICE_CLAIMS if name.endswith(DEVICE_CLASS) else 'pods'
 
 
-def used(quota: Obj, counted: Counted) -> dict[str, str]:
+def used(quota: Obj, counted: Counted, extended: ExtendedDevices | None = None) -> dict[str, str]:
     """`status.used`: every limited name with what there is of it."""
     hard = spec_of(quota).get('hard') or {}
     total: Amounts = {name: Decimal(0) for name in hard}
     formats: dict[str, quantity.Format] = {}
-    for resource in {resource_of(name) for name in hard}:
-        for obj in counted.get(resource, ()):
+    for resource, objects in counted.items():
+        for obj in objects:
             if not in_scope(quota, resource, obj):
                 continue
-            for name, amount in usage_of(resource, obj).items():
+            for name, amount in usage_of(resource, obj, extended).items():
                 if name in total:
                     total[name] += amount
                     if amount and name not in formats:

@@ -9,10 +9,11 @@ from kclient.discovery import discover
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.resourcequota.plan import all_stored, resource_of, used
 from kcontrol.kinds import RESOURCEQUOTAS
+from kcore.meta.devices import DEVICECLASSES
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, namespace_of, spec_of, status_of
 from kcore.meta.podresources import long_running
-from kcore.meta.quota import PENDING
+from kcore.meta.quota import DEVICE_CLAIMS, PENDING, ExtendedDevices, limits_extended
 
 RECOUNT_S = 300.0
 """Usage is fully recounted after this, regardless of events."""
@@ -23,7 +24,8 @@ def quotas_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     obj = new if new is not None else old
     if obj is None or (old is not None and new is not None and _weight(old) == _weight(new)):
         return ()
-    return (key_of(q) for q in c.in_namespace(RESOURCEQUOTAS, namespace_of(obj)))
+    is_class = obj.get('kind') == DEVICECLASSES.kind
+    return map(key_of, c.list(RESOURCEQUOTAS) if is_class else c.in_namespace(RESOURCEQUOTAS, namespace_of(obj)))
 
 
 def _weight(obj: Obj) -> object:
@@ -31,7 +33,7 @@ def _weight(obj: Obj) -> object:
     if obj.get('kind') == PODS.kind:
         spec = spec_of(obj)
         return is_pod_finished(obj), [c.get('resources') for c in long_running(spec)]
-    if obj.get('kind') in ('Service', 'PersistentVolumeClaim'):
+    if obj.get('kind') in ('Service', 'PersistentVolumeClaim', DEVICECLASSES.kind):
         return obj.get('spec'), status_of(obj).get('capacity')
     return None
 
@@ -43,12 +45,19 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     hard = spec_of(quota).get('hard') or {}
     counted: dict[str, list[Obj]] = {}
-    for name in sorted({resource_of(n) for n in hard}, key=str):
+    by_claims = c.gates.is_open('DRAExtendedResource') and limits_extended(hard)
+    for name in sorted({*map(resource_of, hard), *([DEVICE_CLAIMS] if by_claims else ())}):
         resource = await _resource(c, name)
         if resource is not None:
             counted[name] = c.in_namespace(resource, namespace_of(quota))
     c.pace(key, sum(map(len, counted.values())), weight=2)
-    status = {'hard': dict(hard), 'used': used(quota, counted)}
+    extended = None
+    if by_claims and counted.get(DEVICE_CLAIMS) and await _resource(c, DEVICECLASSES.qualified):
+        namespace = namespace_of(quota)
+        extended = ExtendedDevices(
+            c.list(DEVICECLASSES), counted[DEVICE_CLAIMS], lambda pod: c.get(PODS, f'{namespace}/{pod}')
+        )
+    status = {'hard': dict(hard), 'used': used(quota, counted, extended)}
     if PENDING in annotations_of(quota) and all_stored(quota, counted):
         quota = await c.patch(RESOURCEQUOTAS, quota, {'metadata': {'annotations': {PENDING: None}}})
     await c.patch_status(RESOURCEQUOTAS, quota, status)

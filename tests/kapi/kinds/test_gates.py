@@ -48,14 +48,14 @@ def test_a_replica_set_keeps_the_template_of_a_deployment_that_is_older_than_the
 
 
 def test_every_gated_path_is_in_a_schema_of_its_kind() -> None:
-    releases = [gates_of('1.35'), DEFAULT]  # only 1.35 has `workloadRef`
+    releases = [gates_of('1.35'), gates_of('1.36'), DEFAULT]  # some fields were renamed while they were alpha
     for kind in (kind for kind in KINDS if kind.alias is None):
         r = kind.resource
         closed = gates._closed(r.kind, OLD) | gates._closed(r.kind, gates_of('1.34'))
         roots = [schema.root for release in releases if (schema := find(r.group, r.version, r.kind, release))]
         for keys in (keys for paths in closed.values() for path in paths for keys in itertools.product(*path)):
             nodes = roots
-            for key in keys:
+            for key in (key for key in keys if key != '*'):
                 nodes = [fields[key] for node in nodes if key in (fields := (node.items or node).fields)]
             assert nodes, (r.kind, keys)
 

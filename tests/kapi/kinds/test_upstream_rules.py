@@ -155,13 +155,15 @@ def test_a_change_holds_in_its_releases_and_not_in_the_one_before():
     wrong = []
     for line, minors, row in read_rows(TABLES / 'changes'):
         wrong += [f'{line} in 1.{minor}: {why}' for minor in minors if (why := failure_of(row, minor))]
-        if not failure_of(row, minors[0] - 1):
+        gate, earlier = row.kind.gate, minors[0] - 1
+        if (not gate or gates_of(f'1.{earlier}').is_open(gate)) and not failure_of(row, earlier):
             wrong.append(f'{line} holds a release earlier')
     assert not wrong, '\n'.join(wrong)
 
 
 def test_every_kind_has_a_table():
-    assert {row.plural for row in ROWS.values()} == STORED.keys() - {'customresourcedefinitions'}
+    rows = [*ROWS.values(), *(row for _, _, row in read_rows(TABLES / 'changes'))]
+    assert {row.plural for row in rows} == STORED.keys() - {'customresourcedefinitions'}
 
 
 def test_an_object_stored_before_a_rule_existed_still_takes_labels_finalizers_and_status():

@@ -65,3 +65,8 @@ flowschemas:
     priorityLevelConfiguration: {name: p}
     rules: [{subjects: [{kind: User, user: {name: u}}], nonResourceRules: [{verbs: ['*'], nonResourceURLs: ['*']}]}]
 prioritylevelconfigurations: {spec: {type: Limited, limited: {limitResponse: {type: Queue, queuing: {}}}}}
+deviceclasses: {}
+devicetaintrules: {spec: {taint: {key: k, effect: NoSchedule}}}
+resourceclaims: {spec: {devices: {requests: [{name: r, exactly: {deviceClassName: c}}]}}}
+resourceclaimtemplates: {}
+resourceslices: {spec: {driver: a.io, nodeName: node, pool: {name: p, resourceSliceCount: 1}, devices: [{name: d}]}}

@@ -1,0 +1,77 @@
+"""The `requestPolicy` of a shared device's capacity: which amounts of it a claim may get."""
+
+from __future__ import annotations
+
+from fractions import Fraction
+from itertools import pairwise
+
+from kapi.kinds.field import POSITIVE, Field
+from kapi.kinds.resource.rules import distinct, items
+from kcore.meta import quantity
+
+FRACTIONS = 'DRAFractionalCapacityRange'
+
+
+def check_policy(policy: Field, capacity: Field) -> None:
+    values, span, default = policy['validValues'], policy['validRange'], policy['default']
+    if values and span.given:
+        policy.forbidden(
+            'exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time'
+        )
+    elif (values or span.given) and not default.given:
+        default.required(f'required when {(values or span).key} is defined')
+    elif values:
+        _values(values, default, capacity)
+    elif span.given and span['min'].require('required when validRange is defined'):
+        _range(span, default, capacity)
+
+
+def _values(values: Field, default: Field, capacity: Field) -> None:
+    for before, value in pairwise(values):
+        if before.amount > value.amount:
+            value.invalid('values must be sorted in ascending order')
+    options, exact = items(values, 10), values.gates.is_open(FRACTIONS)
+    for option in distinct(options, identity=lambda o: f'{o.amount.normalize():f}' if exact else str(_whole(o))):
+        if option.amount > capacity.amount:
+            option.invalid(f'option is larger than capacity value: {capacity.text}')
+    if all(option.amount != default.amount for option in options):
+        values.holding(default.value).invalid('default value is not valid according to the requestPolicy')
+
+
+def _range(span: Field, default: Field, capacity: Field) -> None:
+    low, high = span['min'], span['max']
+    default = span['default'].holding(default.value)
+    named = span.gates.is_open('errors of a capacity range name the default')
+    for bound in span.present('min', 'max'):
+        if bound.amount > capacity.amount:
+            bound.invalid(f'{bound.key} is larger than capacity value: {capacity.text}')
+    if default.amount < low.amount:
+        (default if named else default.named('min')).invalid(f'default is less than min: {low.text}')
+    if high.given and low.amount > high.amount:
+        low.named('max').invalid(f'min is larger than max: {high.text}')
+    if high.given and default.amount > high.amount:
+        (default if named else default.named('max')).invalid(f'default is more than max: {high.text}')
+    amounts = [default, *span.present('min', 'max', 'step')]
+    exact = span.gates.is_open(FRACTIONS)
+    if too_fine := [one for one in amounts if exact and (Fraction(one.amount) * 1000).denominator > 1]:
+        for one in too_fine:
+            one.invalid('value cannot be represented as a milli value')
+    elif span['step'].given:
+        _steps(span, [default, *span.present('max')], capacity)
+
+
+def _steps(span: Field, reached: list[Field], capacity: Field) -> None:
+    low, step = span['min'], span['step']
+    if step.amount <= 0:
+        step.invalid(POSITIVE)
+        return
+    if low.amount + step.amount > capacity.amount:
+        step.invalid(f'one step {quantity.add(low.text, step.text)} is larger than capacity value: {capacity.text}')
+    number = quantity.milli if span.gates.is_open(FRACTIONS) else quantity.value
+    for value in reached:
+        if (number(value.text) - number(low.text)) % number(step.text):
+            value.named('step').invalid(f'value is not a multiple of a given step ({step.text}) from ({low.text})')
+
+
+def _whole(amount: Field) -> int:
+    return quantity.value(amount.text)
