@@ -146,6 +146,16 @@ async def test_a_situation_is_explained_with_its_remedy(cluster, situation):
     await cluster.says(target, *phrases)
 
 
+async def test_a_resize_that_is_stuck_is_explained(cluster):
+    await cluster.set_up(pod(script={'memory': '48Mi'}, resources={'limits': {'memory': '64Mi'}}))
+    lower = {'name': 'app', 'resources': {side: {'memory': '32Mi'} for side in ('requests', 'limits')}}
+    await cluster.client.patch(
+        PODS, 'x', {'spec': {'containers': [lower]}}, 'default', kind='strategic', subresource='resize'
+    )
+    await cluster.clock.advance('5s')
+    await cluster.says('pod/x', 'could not apply the new resources', 'below current usage', 'has to be above')
+
+
 async def test_the_table_has_every_filter_and_names_nodes_only_to_those_who_may_list_them(cluster):
     await cluster.patch('node/node-1', {'spec': {'taints': [{'key': 'gpu', 'value': 'a', 'effect': 'NoSchedule'}]}})
     await cluster.patch('node/node-2', {'spec': {'unschedulable': True}})

@@ -121,6 +121,12 @@ def test_the_eviction_message_names_the_scarce_resource_and_its_users():
     )
 
 
+def test_the_eviction_message_names_the_request_of_the_pod_itself():
+    used = Used(pod('greedy'), {'c': 60 * MI})
+    used.pod['spec']['resources'] = {'requests': {'memory': '50Mi'}}
+    assert 'Pod greedy was using 60Mi, request is 50Mi, has larger' in message(used, HARD[0], memory(80))
+
+
 LIMITED = {'resources': {'limits': {'ephemeral-storage': '10Mi'}}}
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from kcore.env import Env
-from kcore.features.gates import DEFAULT
+from kcore.features.gates import DEFAULT, gates_of
 from kcore.sim import World
 from knode.node.errors import ShimError
 from knode.pods.model import View
@@ -251,4 +251,6 @@ async def test_a_probe_sends_repeated_headers_and_accepts_a_long_response_header
     get = {'httpHeaders': [{'name': name, 'value': value} for name, value in given]}
     async with web_server(handle) as port:
         assert await http_get(Env.real(), get, '127.0.0.1', port, 5.0) == (True, '')
-    assert sent == [('Host', 'shop'), ('X-A', '1'), ('X-A', '2'), ('User-Agent', 'mine'), ('Connection', 'close')]
+        assert sent == [('Host', 'shop'), ('X-A', '1'), ('X-A', '2'), ('User-Agent', 'mine'), ('Connection', 'close')]
+        await http_get(Env.real(), {}, '127.0.0.1', port, 5.0, gates=gates_of('1.35'))
+    assert ('User-Agent', 'kube-probe/1.35') in sent

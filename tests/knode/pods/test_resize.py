@@ -281,3 +281,30 @@ def test_containers_without_resources_of_their_own_get_those_of_their_pod(make_p
     limits = [resource_value(pod, {}, {'resource': f'limits.{name}'}, facts) for name in ('memory', 'cpu')]
     assert (limits, memory_limit(pod['spec'])) == ([str(1 << 30), '4'], 1 << 30)
     assert oom_score(pod, {'name': 'a'}, facts.allocatable, 'Burstable') == 875
+
+
+def test_a_downward_api_volume_follows_a_resize(node, tmp_path):
+    item = {'path': 'cpu', 'resourceFieldRef': {'containerName': 'c', 'resource': 'requests.cpu'}}
+
+    async def script():
+        node.create('p', containers=asks('1'), volumes=[{'name': 'v', 'downwardAPI': {'items': [item]}}])
+        await asyncio.sleep(1)
+        node.resize('p', requests={'cpu': '2'})
+        await asyncio.sleep(1)
+
+    node.run(script)
+    assert (tmp_path / 'pods/u1/volumes/v/cpu').read_text() == '2'
+
+
+def test_a_running_pod_gets_the_status_of_a_newer_release_without_a_restart(tmp_path):
+    node = VirtualNode(tmp_path, gates=gates_of('1.33'))
+
+    async def script():
+        node.create('p', containers=asks('1'))
+        change(node, 'p')
+        await asyncio.sleep(1)
+        node.host.release.set(gates_of('1.37'))
+        await asyncio.sleep(1)
+
+    node.run(script)
+    assert (node.status('p')['observedGeneration'], len(node.heard('p', 'Started', 'Killing'))) == (2, 1)
