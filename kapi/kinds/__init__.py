@@ -124,7 +124,9 @@ VIRTUAL: tuple[Kind, ...] = (
     selfsubjectrulesreview.KIND,
     localsubjectaccessreview.KIND,
     nodemetrics.KIND,
+    nodemetrics.V1,
     podmetrics.KIND,
+    podmetrics.V1,
     componentstatus.KIND,
 )
 """Kinds whose objects are computed for each request and never stored. Each needs its own handler."""

@@ -35,7 +35,7 @@ PROBE_TIMEOUT_S = 5.0
 PROBE_BYTES_MAX = 4 * 1024 * 1024
 """A larger discovery document is not read."""
 MANAGED = 'kube-aggregator.kubernetes.io/automanaged'
-BUILT_IN_METRICS = 'v1beta1.metrics.k8s.io'
+BUILT_IN_METRICS = ('v1beta1.metrics.k8s.io', 'v1.metrics.k8s.io')
 LOCAL_PRIORITY = 17_900
 CUSTOM_PRIORITY = 1_000
 AGGREGATED = 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json'
@@ -115,8 +115,8 @@ class ApiServices:
 
     async def _register_local(self) -> None:
         wanted, entries = self._wanted(), self._own.cache.resource(PREFIX).entries
-        writers = {BUILT_IN_METRICS: self._own.of_additions()}
-        await writers[BUILT_IN_METRICS].adopt(KIND, {'metadata': {'name': BUILT_IN_METRICS}})
+        writers = dict.fromkeys(BUILT_IN_METRICS, self._own.of_additions())
+        await self._own.of_additions().adopt(KIND, {'metadata': {'name': BUILT_IN_METRICS[0]}})
         await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, o) for name, o in wanted.items()))
         for entry in list(entries.values()):
             name, labels = entry.obj['metadata']['name'], entry.obj['metadata'].get('labels') or {}

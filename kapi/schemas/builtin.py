@@ -1,6 +1,7 @@
 """Schemas of the built-in kinds, read from the generated `releases/RELEASE.json.gz` and unfolded one kind at a time.
 
 Data: `kinds` maps `group/version/Kind` to a definition's name, and `schemas` maps a name to its OpenAPI v3 schema.
+`stored` has the version in which upstream stores a kind, where that is another one.
 `structs` maps a name to the fields of its Go type, each as [JSON name, protobuf number, shape, flags, Go type]. A field
 without a JSON name is inlined.
 
@@ -43,6 +44,7 @@ class Definitions:
 
     def __init__(self, data: Json) -> None:
         self.kinds: dict[str, str] = data['kinds']
+        self.stored: dict[str, str] = data['stored']
         self.schemas: dict[str, Json] = data['schemas']
         self._structs: dict[str, list[list[Any]]] = data['structs']
         self._nodes: dict[str, Node] = {}

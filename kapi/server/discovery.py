@@ -17,7 +17,7 @@ from kapi.aggregation.aggregator import Aggregator
 from kapi.errors import ApiError, NotFound, UnknownPath
 from kapi.registry.catalog import Catalog, version_rank
 from kapi.registry.kind import Kind
-from kapi.schemas.builtin import empty_metadata
+from kapi.schemas.builtin import definitions, empty_metadata
 from kapi.server.negotiation import clauses
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -26,12 +26,12 @@ GROUP_PRIORITY = (
     '', 'apiregistration.k8s.io', 'apps', 'events.k8s.io', 'authentication.k8s.io', 'authorization.k8s.io',
     'autoscaling', 'batch', 'certificates.k8s.io', 'networking.k8s.io', 'policy', 'rbac.authorization.k8s.io',
     'storage.k8s.io', 'admissionregistration.k8s.io', 'apiextensions.k8s.io', 'scheduling.k8s.io',
-    'coordination.k8s.io', 'node.k8s.io', 'discovery.k8s.io', 'flowcontrol.apiserver.k8s.io',
+    'coordination.k8s.io', 'node.k8s.io', 'discovery.k8s.io', 'resource.k8s.io', 'flowcontrol.apiserver.k8s.io',
+    'storagemigration.k8s.io',
 )  # fmt: skip
 """Order in which clients resolve a short name that several groups have; unlisted groups follow by name."""
 _CUSTOM_VERBS = ('delete', 'deletecollection', 'get', 'list', 'patch', 'create', 'update', 'watch')
-_HASHED_VERSIONS = dict.fromkeys(('customresourcedefinitions', 'ipaddresses', 'servicecidrs'), 'v1beta1')
-"""Built-in resources that upstream stores in another version than it serves."""
+_METRICS = 'metrics.k8s.io'
 
 
 def unknown_path(path: str) -> ApiError:
@@ -107,13 +107,22 @@ class Discovery:
         body = self._documents[key]
         return body, f'"{hashlib.sha512(body).hexdigest().upper()}"'
 
+    def _groups(self) -> dict[str, dict[str, list[Kind]]]:
+        """The local groups. While a metrics-server has one version of its group, clients must not prefer our other."""
+        groups = groups_of(self._catalog)
+        if taken := {remote.version for remote in self._aggregator.remotes() if remote.group == _METRICS}:
+            groups[_METRICS] = {
+                version: kinds for version, kinds in groups.get(_METRICS, {}).items() if version in taken
+            }
+        return groups
+
     def _refresh(self) -> None:
         remotes = self._aggregator.remotes()
         generation = (self._catalog.generation, self._aggregator.generation)
         if self._generation == generation:
             return
         self._generation = generation
-        groups = groups_of(self._catalog)
+        groups = self._groups()
         own = {g: dict(versions) for g, versions in groups.items()}
         for remote in remotes:
             groups.setdefault(remote.group, {}).setdefault(remote.version, [])
@@ -140,7 +149,7 @@ class Discovery:
                 v: _version(v, [_aggregated_resource(k, self._subresources_of(k)) for k in kinds])
                 for v, kinds in versions.items()
             }
-            for group, versions in groups_of(self._catalog).items()
+            for group, versions in self._groups().items()
         }
         for remote in self._aggregator.remotes():
             fresh = 'Current' if remote.available else 'Stale'
@@ -201,7 +210,7 @@ def _storage_hash(kind: Kind) -> str:
     version = (
         kind.conversion.storage_version.partition('/')[2]
         if kind.conversion
-        else _HASHED_VERSIONS.get(r.plural, r.version)
+        else definitions(kind.strategy.gates).stored.get(f'{r.group}/{r.version}/{r.kind}', r.version)
     )
     return base64.b64encode(hashlib.sha256(f'{r.group}/{version}/{r.kind}'.encode()).digest()[:8]).decode()
 

@@ -10,7 +10,7 @@ import orjson
 from kapi.aggregation.aggregator import Aggregator
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
-from kapi.schemas.openapi import referred
+from kapi.schemas.openapi import KINDS, META, referred
 from kapi.server import openapiv2
 from kapi.server.discovery import Advertised, groups_of
 from kapi.server.openapipaths import Paths, discovery_path
@@ -83,9 +83,21 @@ class OpenApi:
     def _document(self, name: str) -> tuple[bytes, str]:
         found = self._documents.get(name)
         if found is None:
-            body = orjson.dumps(self._build(self._kinds[name]), option=orjson.OPT_SORT_KEYS)
+            body = orjson.dumps(self._narrowed(self._kinds[name]), option=orjson.OPT_SORT_KEYS)
             found = self._documents[name] = (body, hashlib.sha512(body).hexdigest().upper())
         return found
+
+    def _narrowed(self, kinds: list[Kind]) -> Obj:
+        """A v3 document. DeleteOptions and WatchEvent belong to every group; later releases name only two of them."""
+        document, r = self._build(kinds), kinds[0].resource
+        schemas, named = document['components']['schemas'], {('', 'v1'), (r.group, r.version)}
+        if self._schemas.builtin(r) and self._schemas.gates.is_open(
+            'OpenAPI names only its own group for shared kinds'
+        ):
+            for name in schemas.keys() & {f'{META}.DeleteOptions', f'{META}.WatchEvent'}:
+                kept = [gvk for gvk in schemas[name][KINDS] if (gvk['group'], gvk['version']) in named]
+                schemas[name] = schemas[name] | {KINDS: kept}
+        return document
 
     def _build(self, kinds: list[Kind]) -> Obj:
         builtin = self._schemas.builtin(kinds[0].resource)

@@ -96,6 +96,8 @@ class Paths:
         schema = answer = reference(name) if self._schemas.known(body) else {'type': 'object'}
         media: tuple[str, ...] = (_JSON, _YAML) if custom else (_JSON, _YAML, _PROTOBUF)
         query = (_CUSTOM_QUERY if custom else _QUERY).get(action, ())
+        if 'sendInitialEvents' in query and self._schemas.gates.is_open('OpenAPI has the parameter shardSelector'):
+            query = tuple(sorted((*query, 'shardSelector')))
         request: Obj = {}
         if action in {'list', 'watch', 'watchlist'}:
             listed = name.removesuffix(body.kind) + self._kind.list_kind

@@ -129,6 +129,9 @@ RULES: dict[str, Gate] = {
     'empty creationTimestamp is omitted': Gate(34),
     'inherited clusters list SelfSubjectReview v1beta1': Gate(33, closes=34),
     'SelfSubjectReview v1beta1 is served': Gate(None),
+    'OpenAPI has the parameter shardSelector': Gate(36),
+    'OpenAPI names only its own group for shared kinds': Gate(36),
+    'metrics.k8s.io has v1': Gate(37),
     # Default objects.
     'leader election by Endpoints has no flow schemas': Gate(34),
     'monitoring may read the metrics of nodes': Gate(34),

@@ -14,14 +14,17 @@ from pathlib import Path
 _COMMENT = r'(?P<comment>(?:^[ \t]*//.*\n)*)'
 _IMPORT = re.compile(r'^(?:import |\t)(?:(\w+) )?"(k8s\.io/[^"]+)"$', re.MULTILINE)
 _TYPE = re.compile(
-    _COMMENT + r'^type (?P<name>\w+) (?:struct \{\n(?P<body>(?:.*\n)*?)\}|(?P<alias>= )?(?P<base>\S+))', re.MULTILINE
+    r'(?P<above>(?:^// \+.*\n)+\n)?'
+    + _COMMENT
+    + r'^type (?P<name>\w+) (?:struct \{\n(?P<body>(?:.*\n)*?)\}|(?P<alias>= )?(?P<base>\S+))',
+    re.MULTILINE,
 )
 _FIELD = re.compile(_COMMENT + r'^\t(?:\w+ +)?(?P<type>\S+) +`(?P<tags>.*)`', re.MULTILINE)
 _CONSTANT = re.compile(r'^(?:const |\t)(\w+) +(?:(\w+) +)?= (?:(\w+)\()?("[^"]*"|[\w.]+)\)?(?: +//.*)?$', re.MULTILINE)
 _NAME = re.compile(r'(?:(\w+)\.)?\b([A-Z]\w*)')
 _FULL_NAME = re.compile(r'k8s\.io/[^]]+')
 _TAG = re.compile(r'(\w+):"([^"]*)"')
-_MARKER = re.compile(r'// *\+([\w:]+)(?:=(.*))?$', re.MULTILINE)
+_MARKER = re.compile(r'// *\+([\w:-]+)(?:=(.*))?$', re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +92,7 @@ class Source:
         for found in _TYPE.finditer(text):
             fields = [_field(one, full) for one in _FIELD.finditer(found['body'] or '')]
             base = full(found['base'] or 'struct').removesuffix('{}')
-            markers = dict(_MARKER.findall(found['comment']))
+            markers = dict(_MARKER.findall((found['above'] or '') + found['comment']))
             self._types[full(found['name'])] = Type(base, markers, fields, bool(found['alias']))
 
     def _declare_constants(self, text: str, full: Callable[[str], str]) -> None:

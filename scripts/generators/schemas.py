@@ -63,6 +63,8 @@ POLICIES = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
 """Kinds that we serve in v1 also in the releases that have them only in an earlier version."""
 ADMISSION = 'k8s.io/api/admissionregistration'
 ALIASES = {'authentication.k8s.io/v1beta1/SelfSubjectReview': 'io.k8s.api.authentication.v1.SelfSubjectReview'}
+STORED = {'apiextensions.k8s.io/v1/CustomResourceDefinition': 'v1beta1'}
+INTRODUCED = 'k8s:prerelease-lifecycle-gen:introduced'
 LAST_WITH_ITEM_DEFAULTS = 36
 """The last release whose OpenAPI gives the elements of lists and maps a default."""
 LAST_WITHOUT_ENUM = {f'{ADMISSION}/v1.ScopeType': 34}
@@ -73,11 +75,10 @@ _COLLECTION = re.compile(r'(\[\]|map\[[^]]+\])(.+)')
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('release')
-    parser.add_argument('swagger', type=Path, help='OpenAPI v2, or its definitions as a JSON Schema')
+    parser.add_argument('swagger', type=Path, help='the published OpenAPI v2')
     parser.add_argument('roots', type=Path, nargs='+', help='folders with the modules of k8s.io; the first one wins')
     options = parser.parse_args()
-    document = orjson.loads(options.swagger.read_bytes())
-    published = document.get('definitions') or document['$defs']
+    published = orjson.loads(options.swagger.read_bytes())['definitions']
     data = release(published, Source(options.roots), int(options.release.partition('.')[2]))
     target = TARGET / f'{options.release}.json.gz'
     target.write_bytes(gzip.compress(orjson.dumps(data, option=orjson.OPT_SORT_KEYS), 9, mtime=0))
@@ -105,7 +106,16 @@ def release(published: Json, source: Source, minor: int) -> Json:
         for kind in (*POLICIES, *(f'{kind}List' for kind in POLICIES)):
             policies.add(f'{ADMISSION}/v1alpha1.{kind}')
         policies.copy_into(data, 'v1alpha1', 'v1')
-    return data | {'kinds': served_kinds(data['schemas']) | ALIASES}
+    kinds = served_kinds(data['schemas'])
+    return data | {'kinds': kinds | ALIASES, 'stored': STORED | dict(stored_versions(kinds, published, source, minor))}
+
+
+def stored_versions(kinds: dict[str, str], published: Json, source: Source, minor: int) -> Iterator[tuple[str, str]]:
+    """A kind that has just become stable is stored in its last beta version, which the release before can read."""
+    for key, name in kinds.items():
+        if name in published and source.type(go_name(name)).markers.get(INTRODUCED) == f'1.{minor}':
+            beta = re.compile(re.escape(name).replace(r'\.v1\.', r'\.(v1beta\d)\.'))
+            yield key, max(found[1] for other in published if (found := beta.fullmatch(other)))
 
 
 def served_kinds(schemas: Json) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 
 from kapi.registry.kind import Col, Kind
@@ -22,3 +23,4 @@ KIND = Kind(
     verbs=('get', 'list'),
     columns=(used('cpu'), used('memory'), WINDOW),
 )
+V1 = replace(KIND, resource=replace(KIND.resource, version='v1'), gate='metrics.k8s.io has v1')

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 from functools import reduce
 
@@ -25,3 +26,4 @@ KIND = Kind(
     verbs=('get', 'list'),
     columns=(_used('cpu'), _used('memory'), WINDOW),
 )
+V1 = replace(KIND, resource=replace(KIND.resource, version='v1'), gate='metrics.k8s.io has v1')

@@ -31,7 +31,7 @@ async def get(ctx: Context, kind: Kind) -> Reply:
     """Get the metrics of one node or pod. Raises NotFound if it does not exist or has no metrics yet."""
     measured, namespace, name = _measured(ctx, kind), ctx.info.namespace, ctx.info.name
     obj = (await ctx.server.registry.get(measured, namespace, name, any_version=True)).obj
-    found = await _METRICS[kind.resource.plural](ctx, [obj])
+    found = await _metrics(ctx, kind, [obj])
     if not found:
         r = kind.resource
         shown = Resource(r.group, r.version, r.kind.lower(), r.kind)
@@ -44,7 +44,7 @@ async def list_(ctx: Context, kind: Kind) -> Reply:
         return _history(ctx, kind)
     options = replace(list_options(ctx.info.query), resource_version='0', match='', limit=0, continue_='')
     listed = await list_objects(ctx.server.cache, _measured(ctx, kind), ctx.info.namespace, options)
-    found = await _METRICS[kind.resource.plural](ctx, [e.obj for e in listed.entries])
+    found = await _metrics(ctx, kind, [e.obj for e in listed.entries])
     return await objects_reply(ctx, kind, found)
 
 
@@ -69,6 +69,12 @@ def _measured(ctx: Context, kind: Kind) -> Kind:
     found = ctx.server.catalog.find('', 'v1', kind.resource.plural)
     assert found is not None
     return found
+
+
+async def _metrics(ctx: Context, kind: Kind, objects: list[Obj]) -> list[Obj]:
+    """The metrics of nodes or pods. All versions of the API have the same fields."""
+    found = await _METRICS[kind.resource.plural](ctx, objects)
+    return [one | {'apiVersion': kind.resource.api_version} for one in found]
 
 
 async def _node_metrics(ctx: Context, nodes: list[Obj]) -> list[Obj]:
