@@ -36,6 +36,7 @@ settings.load_profile('kubeling')
 def pytest_configure() -> None:
     os.environ.pop('KUBELING_VENV', None)  # tests of the installation would change the environment that runs them
     os.environ['XDG_CONFIG_HOME'] = str(Path(__file__).parent)  # it has no defaults for new clusters
+    os.environ['KUBECTL_KUBERC'] = 'false'  # a developer's aliases and default flags
     os.environ['PATH'] = f'{Path(KUBECTL).parent}:{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}'
 
 

@@ -52,7 +52,5 @@ async def test_no_service_gets_the_address_of_a_clients_ip_address(api, world):
 
 async def test_every_stored_kind_that_can_be_listed_can_be_watched(api):
     groups = [g['preferredVersion']['groupVersion'] for g in (await api.get('/apis')).json['groups']]
-    resources = [
-        r for g in groups if g != 'metrics.k8s.io/v1beta1' for r in (await api.get(f'/apis/{g}')).json['resources']
-    ]
+    resources = [r for g in groups if g != 'metrics.k8s.io/v1' for r in (await api.get(f'/apis/{g}')).json['resources']]
     assert [r['name'] for r in resources if 'list' in r['verbs'] and 'watch' not in r['verbs']] == []

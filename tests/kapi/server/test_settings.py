@@ -74,6 +74,21 @@ async def test_a_bad_setting_ends_a_process_without_a_traceback(capsys: Any) -> 
     assert 'Traceback' not in said.out + said.err
 
 
+async def test_a_server_reads_only_the_schemas_of_its_release(serve, monkeypatch):
+    asked, read = set(), builtin._read
+    monkeypatch.setattr(builtin, '_read', lambda minor: asked.add(minor) or read(minor))
+    pod = {'metadata': {'name': 'a'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}], 'hostnameOverride': 'h'}}
+    async with serve(kubernetes_version='1.33') as world:
+        api, pods = await world.user('admin', 'system:masters'), '/api/v1/namespaces/default/pods'
+        assert (
+            'unknown field "spec.hostnameOverride"'
+            in (await api.post(f'{pods}?fieldValidation=Strict', pod)).json['message']
+        )
+        assert (await api.post(pods, pod)).status == 201
+        assert (await api.get('/openapi/v3/apis/batch/v1')).json['info']['version'] == '1.33'
+    assert asked == {33}
+
+
 @pytest.mark.parametrize('content', [None, b'', b'\x1f\x8b\x08\x00', b'text'])
 async def test_a_server_without_a_sound_schema_file_does_not_start(authority, tmp_path, monkeypatch, content):
     (tmp_path / 'releases').mkdir()

@@ -109,6 +109,20 @@ async def test_a_node_is_shown_with_what_it_uses(world: Any) -> None:
     assert (await world.api.get(f'{GROUP}/nodes/n1')).json['window'] == '10.004s'
 
 
+async def test_v1_has_the_same_figures_and_is_hidden_while_a_metrics_server_has_only_v1beta1(world: Any) -> None:
+    async def versions() -> list[str]:
+        return [v['version'] for v in (await world.api.get('/apis/metrics.k8s.io')).json['versions']]
+
+    stable, beta = [(await world.api.get(f'/apis/metrics.k8s.io/{v}/nodes/n1')).json for v in await versions()]
+    assert (stable['apiVersion'], stable['usage']) == ('metrics.k8s.io/v1', beta['usage'])
+    spec = {'group': 'metrics.k8s.io', 'version': 'v1beta1', 'groupPriorityMinimum': 100, 'versionPriority': 100}
+    remote = spec | {'service': {'name': 'm', 'namespace': 'default', 'port': 443}}
+    made = {'metadata': {'name': 'v1beta1.metrics.k8s.io'}, 'spec': remote}
+    assert (await world.api.post('/apis/apiregistration.k8s.io/v1/apiservices', made)).status == 201
+    await world.server.cache.fresh()
+    assert await versions() == ['v1beta1']
+
+
 async def test_pods_are_chosen_by_namespace_and_selectors(world: Any) -> None:
     async def names(path: str) -> list[str]:
         return [p['metadata']['name'] for p in (await world.api.get(f'{GROUP}/{path}')).json['items']]
