@@ -97,13 +97,20 @@ def _default(gate: Gate, minor: int) -> bool:
     return gate.opens is not None and gate.opens <= minor and (gate.closes is None or minor < gate.closes)
 
 
-def _setting(text: str, minor: int) -> tuple[str, bool]:
+def parse_setting(text: str) -> tuple[str, bool]:
+    """The gate and the state in `Name=true`, whatever the release. Raises BadSetting."""
     name, _, word = (part.strip() for part in text.partition('='))
-    gate, state = GATES.get(name), truth_of(word)
-    if gate is None:
+    state = truth_of(word)
+    if name not in GATES:
         raise BadSetting(f'--feature-gates: Kubeling has no gate "{name}"; docs/releases.md lists its gates')
     if state is None:
         raise BadSetting(f'--feature-gates: write {name}=true or {name}=false')
+    return name, state
+
+
+def _setting(text: str, minor: int) -> tuple[str, bool]:
+    name, state = parse_setting(text)
+    gate = GATES[name]
     first, last = gate.settable or (NEWEST + 1, None)
     if state != _default(gate, minor) and not first <= minor <= (last or NEWEST):
         always = 'off' if state else 'on'

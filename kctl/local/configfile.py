@@ -30,8 +30,8 @@ COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'recover', 'user-ids'})
 PASSED_ON = frozenset({'volume-dir'})
 """Settings whose variable `kctl` turns into a flag."""
 USER_KEYS = (
-    'kubernetes-version', 'feature-gates', 'runtime-config', 'pod-network', 'cluster-cidr', 'service-cidr',
-    'image-sources', 'registry-mirror', 'insecure-registry',
+    'pod-network', 'cluster-cidr', 'service-cidr', 'image-sources', 'registry-mirror', 'insecure-registry',
+    'kubernetes-version', 'feature-gates', 'runtime-config',
 )  # fmt: skip
 
 

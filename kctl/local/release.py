@@ -16,7 +16,7 @@ import click
 
 from kcore.env import Env
 from kcore.features.choice import INHERITED, Choice, Wish, load, wish_file
-from kcore.features.gates import DEFAULT
+from kcore.features.gates import DEFAULT, parse_setting
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
 from kctl.local.images import Command
@@ -66,6 +66,8 @@ def checked(layout: Layout, wish: Wish, env: Env, *, new: bool) -> Choice | None
         elif (before := known(layout, env)) or wish.release:
             choice = (before or INHERITED).after(wish)
         else:
+            for setting in wish.feature_gates or ():
+                parse_setting(setting)
             return None
     except BadSetting as e:
         raise ClusterError(f'{e}.') from None

@@ -128,6 +128,23 @@ def test_own_fixture(own):
 async def test_now(cluster):
     assert time.time() < 0
 """
+RELEASES = """
+import pytest
+
+@pytest.fixture(scope='session')
+def cluster_options():
+    return {'nodes': 0, 'controllers': []}
+
+def test_each(cluster, kubeling_kubernetes):
+    assert f'Server Version: v{kubeling_kubernetes}.' in cluster.kubectl('version')
+
+@pytest.mark.kubeling(kubernetes='1.33')
+def test_pinned(cluster):
+    assert 'Server Version: v1.33.' in cluster.kubectl('version')
+
+def test_plain():
+    pass
+"""
 INTERRUPTED = """
 import asyncio, os, signal
 from tests.testing.objects import pod, pod_spec
@@ -230,3 +247,9 @@ def test_an_interrupted_run_leaves_no_process(run_pytest, name, code):
 
 def test_an_unused_plugin_imports_no_cluster(run_pytest):
     run_pytest('import sys\ndef test_it(): assert not {"kcore", "aiohttp", "kctl.testing"} & {*sys.modules}', '')
+
+
+@pytest.mark.needs('minutes')
+def test_an_option_runs_the_tests_of_clusters_on_several_releases(run_pytest):
+    passed = re.findall(r'::(\S+) PASSED', run_pytest(RELEASES, '-v --kubeling-kubernetes=1.34,v1.36.0'))
+    assert sorted(passed) == ['test_each[1.34]', 'test_each[1.36]', 'test_pinned', 'test_plain']

@@ -9,11 +9,12 @@ import orjson
 import pytest
 
 from kcore.env import Env
+from kcore.features.choice import Wish
 from kctl.backup.file import contents, writing
 from kctl.backup.relocation import HOSTNAME, Relocation
 from kctl.backup.restore import Wishes, restore
 from kctl.backup.save import save
-from kctl.local import places
+from kctl.local import places, release
 from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
 from kctl.machines import founding, settings
@@ -197,3 +198,9 @@ def test_only_restored_volumes_and_their_pods_are_relocated():
     assert changes['one']['spec'] == volume('one', HOSTNAME, 'here')['spec']
     assert changes['many']['spec'] == volume('many', STORE, 'new')['spec']
     assert (changes['bare']['spec']['nodeName'], changes['owned']) == ('here', None)
+
+
+async def test_a_restore_forgets_the_release_of_the_store_that_it_replaces(layout, env):
+    release.leave(layout, Wish('1.36'), env, new=True)
+    await restore(write(layout.data.parent / 'backup', layout, env), 'secret', layout.data, Wishes(), env)
+    assert not [*layout.release_file.parent.glob('release.*')]

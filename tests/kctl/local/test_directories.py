@@ -15,7 +15,8 @@ from cryptography import x509
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.local import cluster, down, launch, network
+from kcore.features.choice import Choice, wish_file
+from kctl.local import cluster, down, launch, network, release
 from kctl.local.layout import Layout
 from kctl.machines import launch as machine_launch
 from kctl.machines import settings
@@ -429,3 +430,30 @@ def test_restart_with_a_published_port_that_is_taken_stops_nothing(kctl, monkeyp
     assert kctl('cluster up --stores 1').flags
     with socket.create_server(('127.0.0.1', 0)) as taken:
         assert ('is taken' in kctl(f'cluster restart --publish {taken.getsockname()[1]}:80').err, stops) == (True, [])
+
+
+@STARTS
+def test_a_new_cluster_takes_its_release_from_the_users_file_and_never_moves_down(kctl, data, monkeypatch, start):
+    monkeypatch.setenv('XDG_CONFIG_HOME', str(data.parent))
+    touch(data.parent, 'kubeling/kubeling.yaml')
+    (data.parent / 'kubeling/kubeling.yaml').write_text('kubernetes-version: 1.35\nfeature-gates: [EnvFiles=false]')
+    assert 'no gate "Teleport"' in kctl(f'{start} --feature-gates Teleport=true').err
+    assert not (data / 'cluster.json').exists()
+    assert kctl(start).flags
+    assert release.known(Layout(data), ENV) == Choice('1.35', ('EnvFiles=false',))
+    assert 'cannot move down to 1.34' in kctl(f'{start} --kubernetes-version 1.34').err
+    assert kctl(f'{start} --kubernetes-version 1.36').flags
+    wish = wish_file(Layout(data).release_file)
+    assert wish.exists()
+    assert kctl(start).flags
+    assert not wish.exists(), 'the wish of a start that failed must not move the cluster later'
+
+
+@pytest.mark.parametrize(
+    ('option', 'why'), [('--kubernetes-version=1.33', 'cannot move down'), ('--runtime-config=v1=false', 'turn off')]
+)
+def test_restart_with_an_impossible_release_stops_nothing(kctl, monkeypatch, option, why):
+    stops = []
+    monkeypatch.setattr(down, 'down', lambda *_: stops.append(1))
+    assert kctl('cluster up --stores 1').flags
+    assert (why in kctl(f'cluster restart {option}').err, stops) == (True, [])

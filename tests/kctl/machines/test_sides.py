@@ -123,6 +123,14 @@ def test_the_machines_table_shows_node_pressure_and_a_wrong_clock():
     assert report.warnings() == ['The clock of km3 is 10m behind that of this server.']
 
 
+def test_the_machines_table_warns_about_a_machine_that_cannot_follow_the_release():
+    found, ready = overview(), [{'type': 'Ready', 'status': 'True'}]
+    for name, version in (('km1', 'v1.36.3-kubeling.0.2.1'), ('km2', 'v1.33.1-kubeling.0.2.0'), ('other', 'v1.40.0')):
+        found.nodes[name] = {'status': {'conditions': ready, 'nodeInfo': {'kubeletVersion': version}}}
+    [warning] = Report(found, {}, Env.real()).warnings()
+    assert warning.startswith('km2 runs Kubernetes 1.33 instead of 1.36')
+
+
 def test_a_removal_lists_the_claims_that_only_this_machine_can_serve():
     def volume(claim, *nodes):
         terms = [{'matchExpressions': [{'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': list(nodes)}]}]

@@ -10,12 +10,14 @@ import pytest
 
 from kclient.errors import AlreadyExists
 from kclient.reflector import Put
+from kclient.release import Release
 from kcore.features.gates import gates_of
 from kcore.meta.gvk import NODES
 from kcore.tasks import start_detached, stop
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
+from knode.node.release import remember
 from knode.node.status import PRESSURES, node_status, simulated_machine, transitions
 from tests.support.waiting import WITHIN_S
 
@@ -164,3 +166,17 @@ def test_a_node_reports_the_fields_of_its_release(release, features, in_namespac
         features,
         in_namespace,
     )
+
+
+def test_an_agent_that_starts_without_the_api_uses_the_gates_that_it_saw_last(env, tmp_path):
+    def start():
+        remember(release := Release(), env.disk, tmp_path)
+        return release
+
+    (tmp_path / 'pod-cidr').write_text('127.64.9.0/24')
+    first = start()
+    assert first.gates is gates_of('1.33')
+    first.hear('1.35,EnvFiles=false')
+    first.hear(None)
+    again = start()
+    assert (again.gates, again.known.is_set()) == (gates_of('1.35', ['EnvFiles=false']), False)
