@@ -51,18 +51,21 @@ def endpoint(pod: Obj, service: Obj, zone: str) -> Obj:
         },
         'targetRef': {'kind': 'Pod', 'namespace': namespace_of(pod), 'name': name_of(pod), 'uid': uid_of(pod)},
     }
-    near = zone and found['conditions']['ready'] and _prefers_near(service)
+    node = spec_of(pod).get('nodeName')
     optional = {
-        'hints': {'forZones': [{'name': zone}]} if near else None,
+        'hints': _hints(service, zone, node) if found['conditions']['ready'] else None,
         'hostname': hostname_of(pod, service),
-        'nodeName': spec_of(pod).get('nodeName'),
+        'nodeName': node,
         'zone': zone,
     }
     return found | {k: v for k, v in optional.items() if v}
 
 
-def _prefers_near(service: Obj) -> bool:
-    return spec_of(service).get('trafficDistribution') == 'PreferClose'
+def _hints(service: Obj, zone: str, node: str | None) -> Obj:
+    """The hints of a ready endpoint. Every traffic distribution prefers the zone, at least as its second choice."""
+    wish = spec_of(service).get('trafficDistribution')
+    places = {'forZones': wish and zone, 'forNodes': wish == 'PreferSameNode' and node}
+    return {key: [{'name': name}] for key, name in places.items() if name}
 
 
 def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> Plan:

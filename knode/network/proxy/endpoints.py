@@ -20,7 +20,8 @@ class Endpoint(NamedTuple):
     last_resort: bool
     """The endpoint is terminating but still serving, so it is used only if none is ready."""
     zones: frozenset[str]
-    """The zones of the endpoint's topology hints; empty if it has no hints."""
+    nodes: frozenset[str]
+    """The zones and the nodes of the endpoint's hints."""
 
 
 Offered = Sequence[tuple[Endpoint, int]]
@@ -45,12 +46,23 @@ class Slices:
         return [(e, number) for endpoints, number in self._by_port.get(_port_key(port), ()) for e in endpoints]
 
 
-def anywhere(offered: Offered, zone: str = '') -> tuple[Backend, ...]:
-    """The ready backends, limited to the zone if hints say so. If none is ready, the terminating ones that serve."""
+def anywhere(offered: Offered, zone: str = '', node: str = '') -> tuple[Backend, ...]:
+    """The ready backends, limited to the node or else to the zone if hints say so.
+
+    If none is ready, these are the terminating ones that serve.
+    """
     ready = [(e, number) for e, number in offered if e.ready]
+    if all(e.nodes for e, _ in ready) and (own := [(e, number) for e, number in ready if node in e.nodes]):
+        return _backends(own)
     if zone and all(e.zones for e, _ in ready):
         ready = [(e, number) for e, number in ready if zone in e.zones] or ready
     return _backends(ready or [(e, number) for e, number in offered if e.last_resort])
+
+
+def for_own_node(offered: Offered) -> tuple[Backend, ...]:
+    """The ready backends, if the hints give each of them to the node that it runs on; else none."""
+    ready = [(e, number) for e, number in offered if e.ready]
+    return _backends(ready) if all(e.nodes == {e.node} for e, _ in ready) else ()
 
 
 def on_each_node(offered: Offered) -> tuple[Backend, ...]:
@@ -71,8 +83,12 @@ def _endpoints(piece: Obj) -> Iterator[Endpoint]:
             conditions = endpoint.get('conditions') or {}
             ready, serving = conditions.get('ready') is not False, conditions.get('serving')
             last_resort = bool((ready if serving is None else serving) and conditions.get('terminating'))
-            zones = frozenset(str(z['name']) for z in (endpoint.get('hints') or {}).get('forZones') or ())
-            yield Endpoint(ip, str(endpoint.get('nodeName') or ''), ready, last_resort, zones)
+            zones, nodes = _hinted(endpoint, 'forZones'), _hinted(endpoint, 'forNodes')
+            yield Endpoint(ip, str(endpoint.get('nodeName') or ''), ready, last_resort, zones, nodes)
+
+
+def _hinted(endpoint: Obj, key: str) -> frozenset[str]:
+    return frozenset(str(place['name']) for place in (endpoint.get('hints') or {}).get(key) or ())
 
 
 def _backends(offered: Offered) -> tuple[Backend, ...]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.model import Backend, Target
-from knode.network.proxy.plan import near
+from knode.network.proxy.plan import near, on_node_of
 from knode.network.proxy.work import Work
 
 
@@ -29,6 +29,8 @@ class Lead:
         if not target.allows(client):
             return []
         backends = near(target.backends, client, work.prefix()) if target.near else target.backends
+        if target.preferred:
+            backends = on_node_of(target.preferred, client, work.prefix()) or backends
         if target.near and work.remote is not None:
             backends = tuple(b for b in backends if not work.remote.has(b.ip))
         if self.permits is not None:

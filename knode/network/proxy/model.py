@@ -59,6 +59,11 @@ class Target:
     """Allowed source ranges; empty: all."""
     pods_only: bool = False
     """Only pods with their own network reach it: the agent does not listen on the machine."""
+    preferred: tuple[Backend, ...] = ()
+    """The backends of all nodes, if a pod gets those of its own node (PreferSameNode).
+
+    `backends` is the choice for this agent's node, but any agent of a machine may accept a pod on its network.
+    """
 
     def allows(self, client: str) -> bool:
         if not self.sources:

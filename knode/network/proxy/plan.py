@@ -26,7 +26,7 @@ from kcore.meta.objects import (
     status_of,
 )
 from knode.network.proxy import ingress
-from knode.network.proxy.endpoints import Offered, Slices, anywhere, on_each_node
+from knode.network.proxy.endpoints import Offered, Slices, anywhere, for_own_node, on_each_node
 from knode.network.proxy.model import (
     LOCALHOST,
     LOOPBACK,
@@ -141,6 +141,9 @@ class _Planner:
 
     def plan(self) -> Plan:
         spec, facts, pairs = self._spec, self._facts, 0
+        if not facts.private and not spec['clusterIP'].startswith(LOOPBACK):
+            text = 'it is outside 127.0.0.0/8; pods with their own network and port-forward can'
+            self._warnings.append(f'this machine cannot reach {spec["clusterIP"]}: {text}')
         for count, (frontend, target, endpoints, allocated) in enumerate(self._frontends()):
             pairs += endpoints + len(target.sources)
             if count >= FRONTENDS_MAX or (count and pairs > PAIRS_MAX):
@@ -210,9 +213,12 @@ class _Planner:
         spec, facts, key = self._spec, self._facts, self._key
         name = f'{key}:{entry["name"]}' if entry.get('name') else key
         sources = self._clients(name, offered)
-        inside = outside = shared = Target(key, name, anywhere(offered, facts.zone), _affinity_s(spec), sources=sources)
+        backends = anywhere(offered, facts.zone, facts.node)
+        inside = outside = shared = Target(key, name, backends, _affinity_s(spec), sources=sources)
         if spec.get('internalTrafficPolicy') == 'Local':
             inside = replace(shared, backends=on_each_node(offered), near=True)
+        elif preferred := for_own_node(offered):
+            inside = replace(shared, preferred=preferred)
         if spec.get('externalTrafficPolicy') == 'Local':
             outside = replace(shared, backends=on_each_node([pair for pair in offered if pair[0].node == facts.node]))
             self._local.update(b.ip for b in outside.backends)
@@ -308,11 +314,15 @@ def near(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend
     prefix:  length of a node's podCIDR. A client without an address of a pod (a process of the host, or of a pod that
              did not bind its own) belongs to the machine: all backends of the machine are near.
     """
+    found = on_node_of(backends, client, prefix)
+    return found if found or _is_pod(client) else tuple(b for b in backends if b.ip.startswith(LOOPBACK))
+
+
+def on_node_of(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend, ...]:
+    """The backends of the node whose podCIDR has the client's address."""
     network = _network(client, prefix)
     nodes = {b.node for b in backends if _network(b.ip, prefix) == network}
-    if nodes:
-        return tuple(b for b in backends if b.node in nodes)
-    return () if _is_pod(client) else tuple(b for b in backends if b.ip.startswith(LOOPBACK))
+    return tuple(b for b in backends if b.node in nodes)
 
 
 def _network(address: str, prefix: int) -> int:

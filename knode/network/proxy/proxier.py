@@ -42,13 +42,19 @@ RETRY_S = 30.0
 EVENTS_MAX = 5
 """Most events about one Service or pod, until it is planned again or the next retry."""
 DRAIN_LOOK_S = 0.5
-SERVICE_INDEX = 'service'
+SERVICE_INDEX, PRIVATE_INDEX = 'service', 'private-ip'
 
 
 def service_of(piece: Obj) -> Iterable[str]:
     """Index function of EndpointSlices: the key of their Service."""
     name = labels_of(piece).get(SERVICE_LABEL)
     return (f'{namespace_of(piece)}/{name}',) if name else ()
+
+
+def _private_ip(service: Obj) -> Iterable[str]:
+    """Index function of Services: a cluster IP outside 127.0.0.0/8. Any ServiceCIDR may be its source."""
+    ip = service['spec'].get('clusterIP') or ''
+    return (ip,) if not ip.startswith(LOOPBACK) and is_ipv4(ip) else ()
 
 
 def _has_host_ports(pod: Obj) -> bool:
@@ -89,6 +95,7 @@ class Proxier:
         self._planned_for: Facts | None = None
         self._health: dict[int, HealthPort] = {}
         self._health_of: dict[str, dict[int, Health]] = {}
+        services.store.add_indexer(PRIVATE_INDEX, _private_ip)
         services.on_change(self._on_service)
         slices.store.add_indexer(EXPORT_INDEX, export_of)
         slices.on_change(self._on_slice)
@@ -120,6 +127,7 @@ class Proxier:
     async def run(self) -> NoReturn:
         """Serve until cancelled. Relayed connections end with the cancellation."""
         work = Work(self._env.clock, self._prefix, self._side.networks if self._side else None, self._listeners)
+        work.has_service = partial(self._services.store.by_index, PRIVATE_INDEX)
         ports = Ports(work, self._refused)
         traffic = TrafficMetrics(work, lambda: len(ports))
         self._registry.register(traffic)

@@ -72,6 +72,8 @@ class Work:
         self.loop = asyncio.get_running_loop()
         self.now, self.prefix, self._networks = clock.monotonic, prefix, networks
         self.node = networks.node if networks else None
+        self.has_service: Callable[[str], object] = lambda ip: False
+        """Whether a Service has this cluster IP, if it lies outside 127.0.0.0/8."""
         self.address = ''
         """The node's address, unless it is a loopback address."""
         self.listeners = listeners or Listeners()
@@ -133,5 +135,5 @@ class Work:
         return Nowhere() if not is_local and self.is_private(address) else None
 
     def is_private(self, address: str) -> bool:
-        """Whether the address belongs to a private cluster, so that the agent must not use it on the machine."""
-        return self.node is not None and self.node.covers(address)
+        """Whether the address exists only in the cluster, so that the agent must not use it on the machine."""
+        return (self.node is not None and self.node.covers(address)) or bool(self.has_service(address))

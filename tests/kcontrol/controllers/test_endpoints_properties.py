@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcontrol.controllers.endpoints import plan as endpoints
+from kcontrol.controllers.endpointslice.plan import endpoint
 
 # Two pods of a node's own network share its address, hence so few of them.
 PODS = st.lists(
@@ -110,3 +111,19 @@ def test_ports_that_the_same_pods_offer_share_a_subset():
         for s in endpoints.plan(service('web', 'admin', 8080), pods)['subsets']
     ]  # fmt: skip
     assert said == [(['127.64.0.1'], ['127.64.0.2'], [80, 8080]), (['127.64.0.1'], [], [81])]
+
+
+@pytest.mark.parametrize(
+    ('distribution', 'zone', 'hints'),
+    [
+        (None, 'east', None),
+        ('PreferSameZone', 'east', {'forZones': [{'name': 'east'}]}),
+        ('PreferSameZone', '', None),
+        ('PreferSameNode', 'east', {'forZones': [{'name': 'east'}], 'forNodes': [{'name': 'n'}]}),
+        ('PreferSameNode', '', {'forNodes': [{'name': 'n'}]}),
+    ],
+)
+def test_a_ready_endpoint_has_the_hints_of_its_traffic_distribution(distribution, zone, hints):
+    status = {'podIP': '127.64.1.2', 'conditions': [{'type': 'Ready', 'status': 'True'}]}
+    pod = {'metadata': {'name': 'p', 'uid': 'u'}, 'spec': {'nodeName': 'n'}, 'status': status}
+    assert endpoint(pod, {'spec': {'trafficDistribution': distribution}}, zone).get('hints') == hints

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,6 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcore.contracts.ingress import LABELS
+from knode.network.proxy.choice import Choice
+from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import Backend, Frontend
 from knode.network.proxy.plan import Facts, host_ports, near, plan
 from tests.support.cost import steps
@@ -323,3 +326,28 @@ def test_a_service_past_the_limits_serves_its_first_ports_and_names_the_rest(por
     made = wide(ports, endpoints)()
     assert [f.port for f in made.targets] == [*range(1, served + 1)]
     assert made.warnings[0].startswith(f'{IP}:{served + 1}/TCP and all later ports are not served')
+
+
+def hinted(n: int, node: str, zone: str) -> dict[str, Any]:
+    return endpoint(n, node=node, hints={'forNodes': [{'name': node}], 'forZones': [{'name': zone}]})
+
+
+@pytest.mark.parametrize(
+    ('endpoints', 'wanted'),
+    [
+        ([hinted(2, 'n1', 'east'), hinted(3, 'n2', 'east')], ['127.64.1.2']),
+        ([hinted(3, 'n2', 'east'), hinted(4, 'n3', 'west')], ['127.64.2.3']),
+        ([hinted(4, 'n3', 'west'), hinted(5, 'n4', 'south')], ['127.64.3.4', '127.64.4.5']),
+        ([hinted(2, 'n1', 'east'), endpoint(3, node='n2')], ['127.64.1.2', '127.64.2.3']),
+    ],
+    ids=['the node', 'else the zone', 'else all', 'all if one has no hints'],
+)
+def test_hints_for_nodes_come_before_those_for_zones(endpoints, wanted):
+    assert led(plan(service(), [piece(*endpoints)], FACTS)) == wanted
+
+
+def test_a_pod_on_the_machines_network_gets_its_own_nodes_endpoints_from_any_agent():
+    target = plan(service(), [piece(hinted(2, 'n1', 'east'), hinted(3, 'n2', 'east'))], FACTS).targets[PORT]
+    work: Any = SimpleNamespace(prefix=lambda: 24, now=lambda: 0.0)
+    chosen = [[b.node for b in Lead(target, Choice()).order(client, work)] for client in ('127.64.2.9', '127.0.0.1')]
+    assert chosen == [['n2'], ['n1']]

@@ -20,6 +20,7 @@ from kcore.tasks import start_detached, stop
 from knode.network.proxy import backlog, work
 from knode.network.proxy.plan import Facts
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
+from knode.network.proxy.remote import Nowhere
 from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
@@ -123,7 +124,10 @@ async def test_an_address_of_another_machine_is_ignored_silently_unless_it_is_th
     assert not world.told
     world.service(clusterIP='198.51.100.2')
     await until(lambda: world.told)
-    assert 'no address of this machine' in world.told[0][2]
+    assert 'outside 127.0.0.0/8' in world.told[0][2]
+    ports, shared = world.proxier._running
+    assert [frontend.ip for frontend in (*ports._open, *ports.closed)] == [NODE], 'the agent has not tried to bind it'
+    assert isinstance(shared.carrier_to('198.51.100.2'), Nowhere), 'nor would it dial its other ports for a pod'
 
 
 async def test_the_health_check_port_tells_load_balancers_whether_this_node_has_endpoints(world):
