@@ -28,6 +28,7 @@ COMPLETED = 'pv.kubernetes.io/bind-completed'
 BY_CONTROLLER = 'pv.kubernetes.io/bound-by-controller'
 SELECTED_NODE = 'volume.kubernetes.io/selected-node'
 CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
+ATTRIBUTES, CURRENT_ATTRIBUTES = 'volumeAttributesClassName', 'currentVolumeAttributesClassName'
 FREE = ''
 DELAYED = 'WaitForFirstConsumer'
 """The binding mode of classes whose claims are bound with the placement of a pod."""
@@ -82,12 +83,12 @@ def mismatch(volume: Obj, claim: Obj) -> str:
 
 def _unsuited(spec: Obj, wanted: Obj) -> str:
     """Why a volume's spec cannot serve a claim's, even if it is reserved for that claim; empty if it can."""
+    if (spec.get(ATTRIBUTES) or '') != (wanted.get(ATTRIBUTES) or ''):
+        return 'volumeAttributesClassName does not match'
     if _mode(spec) != _mode(wanted):
         return 'incompatible volumeMode'
     if not set(wanted.get('accessModes') or ()) <= set(spec.get('accessModes') or ()):
         return 'incompatible accessMode'
-    if (spec.get('volumeAttributesClassName') or '') != (wanted.get('volumeAttributesClassName') or ''):
-        return 'incompatible volumeAttributesClassName'
     return ''
 
 

@@ -55,7 +55,15 @@ from kapi.kinds.policy import poddisruptionbudget
 from kapi.kinds.rbac import clusterrole, clusterrolebinding, role, rolebinding
 from kapi.kinds.resource import deviceclass, devicetaintrule, resourceclaim, resourceclaimtemplate, resourceslice
 from kapi.kinds.scheduling import priorityclass
-from kapi.kinds.storage import csidriver, csinode, csistoragecapacity, storageclass, volumeattachment
+from kapi.kinds.storage import (
+    csidriver,
+    csinode,
+    csistoragecapacity,
+    storageclass,
+    volumeattachment,
+    volumeattributesclass,
+)
+from kapi.kinds.storagemigration import storageversionmigration
 from kapi.registry.kind import Kind
 
 KINDS: tuple[Kind, ...] = (
@@ -98,6 +106,8 @@ KINDS: tuple[Kind, ...] = (
     csinode.KIND,
     csistoragecapacity.KIND,
     volumeattachment.KIND,
+    volumeattributesclass.KIND,
+    storageversionmigration.KIND,
     role.KIND,
     rolebinding.KIND,
     clusterrole.KIND,

@@ -26,6 +26,7 @@ from kapi.kinds.scheduling import priorityclass
 from kapi.loops.triggers import every
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.own import OwnWrites
+from kcore.contracts.serviceranges import OWN_RANGE
 from kcore.contracts.tokensecrets import SINCE, TRACKING, day
 from kcore.meta.objects import Obj, annotations_of, name_of, set_condition, status_of
 
@@ -111,10 +112,11 @@ async def _ensure_schema(own: OwnWrites, wanted: Obj) -> None:
 
 
 async def _ensure_range(own: OwnWrites, cidr: str) -> None:
-    wanted: Obj = {'metadata': {'name': 'kubernetes'}, 'spec': {'cidrs': [cidr]}}
+    wanted: Obj = {'metadata': {'name': OWN_RANGE}, 'spec': {'cidrs': [cidr]}}
     stored = own.cached(servicecidr.KIND, wanted)
     if stored is not None and cidr not in stored['spec']['cidrs']:  # the server's setting has changed
         await own.delete(servicecidr.KIND, stored)
+        await own.change(servicecidr.KIND, stored, lambda obj: obj['metadata'].pop('finalizers', None))
     await own.ensure(servicecidr.KIND, wanted)
     if not status_of(stored or {}).get('conditions'):
         why, now = 'Kubernetes default Service CIDR is ready', own.clock.wall()

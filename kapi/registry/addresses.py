@@ -3,6 +3,7 @@
 A claim is a conditional create of `/registry/ranges/<range>/<address>`; the loser of a race picks another. A crash
 between claim and Service leaves an orphan, which `kapi/loops/repair.py` gives back.
 An IPAddress is written beside the claim of a cluster IP. No Service gets the address of another IPAddress.
+Cluster IPs come from the server's own range, and when that is full or deleted from the other ServiceCIDRs.
 """
 
 from __future__ import annotations
@@ -20,16 +21,17 @@ from kapi.registry.catalog import key_prefix
 from kapi.storage.base import KeyExists, KeyMissing
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
+from kcore.contracts.serviceranges import OWN_RANGE, Network, networks_of, why_unusable
 from kcore.env import Env
-from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of
+from kcore.meta.gvk import SERVICECIDRS, Resource
+from kcore.meta.objects import Obj, condition_is, deleting, key_of, labels_of, name_of, namespace_of, spec_of
 from kcore.meta.times import format_time
 
 RANGES = '/registry/ranges/'
 IPS = f'{RANGES}serviceips/'
 PORTS = f'{RANGES}servicenodeports/'
 IP_ADDRESSES = Resource('networking.k8s.io', 'v1', 'ipaddresses', 'IPAddress', namespaced=False)
-SHOWN_IPS = key_prefix(IP_ADDRESSES)
+SHOWN_IPS, CIDRS = key_prefix(IP_ADDRESSES), key_prefix(SERVICECIDRS)
 MANAGED_BY, ALLOCATOR = 'ipaddress.kubernetes.io/managed-by', 'ipallocator.k8s.io'
 _SINGLE_STACK = 'this cluster is not configured for dual-stack services'
 PICKS_MAX = 64
@@ -138,11 +140,24 @@ class ServiceAddresses:
         return int(key.removeprefix(PORTS))
 
     def _some_ips(self) -> Iterator[str]:
-        size = self.network.num_addresses
-        for _ in range(PICKS_MAX):
-            yield str(self.network[self._env.rng.randrange(2, size - 1)])
-        for i in range(2, size - 1):
-            yield str(self.network[i])
+        for network in self._networks(ready=True):
+            first, end = 2 if network is self.network else 1, network.num_addresses - 1
+            for _ in range(PICKS_MAX if first < end else 0):
+                yield str(network[self._env.rng.randrange(first, end)])
+            for i in range(first, end):
+                yield str(network[i])
+
+    def _networks(self, *, ready: bool) -> list[Network]:
+        """The ranges of the cluster's IP family, the own one first. `ready`: only those that give out addresses.
+
+        As upstream, a range without the condition Ready counts as ready, since the controller may not be running.
+        """
+        stored = {name_of(entry.obj): entry.obj for entry in self._cache.resource(CIDRS).entries.values()}
+        closed = {name for name, one in stored.items() if ready and _is_closed(one)}
+        added = (stored[name] for name in sorted(stored.keys() - closed - {OWN_RANGE}))
+        others = (network for one in added if not why_unusable(one) for network in networks_of(one))
+        own = [] if OWN_RANGE in closed else [self.network]
+        return own + [network for network in others if network.version == self.network.version]
 
     def _some_ports(self) -> Iterator[str]:
         for _ in range(PICKS_MAX):
@@ -161,12 +176,14 @@ class ServiceAddresses:
 
     async def _take(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
         """Claim an address that the client has chosen."""
-        in_range = self.gives(key) or (dry_run and key.startswith(PORTS))  # upstream's dry run skips this check
+        unchecked = dry_run and key.startswith(PORTS)  # as in upstream's dry run
+        in_range = unchecked or self.gives(key, ready=True)
         if in_range and await self._create(key, new, claimed, dry_run=dry_run):
             return
         address = key.rpartition('/')[2]
         if key.startswith(IPS):
-            outside = f'the provided IP ({address}) is not in the valid range. The range of valid IPs is {self.network}'
+            valid = ', '.join(map(str, self._networks(ready=True))) or 'empty'
+            outside = f'the provided IP ({address}) is not in the valid range. The range of valid IPs is {valid}'
             why = 'provided IP is already allocated' if in_range else outside
             raise _refusal(new, 'spec.clusterIPs', [address], f'failed to allocate IP {address}: {why}')
         number, ports = int(address), enumerate(new['spec'].get('ports') or ())
@@ -208,21 +225,28 @@ class ServiceAddresses:
             return False
         return True
 
-    def gives(self, key: str) -> bool:
-        """Whether the claim under `key` is for an address within the allocated ranges."""
+    def gives(self, key: str, *, ready: bool = False) -> bool:
+        """Whether the claim under `key` is for an address within the ranges; with `ready`, within a ready one."""
         prefix, _, address = key.rpartition('/')
         if f'{prefix}/' == PORTS:
             return int(address) in self._ports
         try:
-            return ipaddress.ip_address(address) in self.network
+            ip = ipaddress.ip_address(address)
         except ValueError:
             return False
+        if ip == self.network[1] or (not ready and ip in self.network):
+            return True
+        return any(ip in network for network in self._networks(ready=ready))
 
     async def release(self, keys: list[str]) -> None:
         for key in keys:
             for doomed in (_shown_key(key), key) if key.startswith(IPS) else (key,):
                 with suppress(KeyMissing):
                     await self._cache.delete(doomed)
+
+
+def _is_closed(service_cidr: Obj) -> bool:
+    return deleting(service_cidr) or condition_is(service_cidr, 'Ready', 'False')
 
 
 def _shown_key(claim: str) -> str:

@@ -66,7 +66,7 @@ class Strategy:
     status_on_create = False
     """A create may bring its status along (Node: the agent registers itself with one)."""
     separates_status = True
-    """Whether an update leaves the status to /status, and each of the two owns only its part. False for ServiceCIDR."""
+    """Whether an update leaves the status to /status, and each of the two owns only its part."""
     tells_empty: tuple[str, ...] = ()
     """Top-level fields in which an empty list or map differs from nil, because upstream uses reflect.DeepEqual."""
     keeps_normal_form = False

@@ -22,6 +22,8 @@ _BAD_CONDITIONS = ('Failed', 'Degraded', 'Stalled', 'Denied')
 _FINALIZERS = {
     'kubernetes.io/pvc-protection': 'Delete the pods that use the claim.',
     'kubernetes.io/pv-protection': 'Delete the claim that is bound to the volume.',
+    'kubernetes.io/vac-protection': 'Delete the claims and volumes that name the class, or give them another.',
+    'networking.k8s.io/service-cidr-finalizer': 'Delete the Services that have an address of the range.',
     'foregroundDeletion': 'Its dependents are deleted first. Run `kctl why` on those that remain.',
 }
 

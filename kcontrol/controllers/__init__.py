@@ -24,7 +24,7 @@ from kcontrol.controllers.job import orphans
 from kcontrol.controllers.job import reconcile as job
 from kcontrol.controllers.legacytokens import reconcile as legacytokens
 from kcontrol.controllers.loadbalancer import reconcile as loadbalancer
-from kcontrol.controllers.localstorage import provision, recycle, snapshots, stores
+from kcontrol.controllers.localstorage import attributes, provision, recycle, snapshots, stores
 from kcontrol.controllers.namespace import reconcile as namespace
 from kcontrol.controllers.networkpolicy import reconcile as networkpolicy
 from kcontrol.controllers.nodeipam import reconcile as nodeipam
@@ -37,7 +37,9 @@ from kcontrol.controllers.replicationcontroller import reconcile as replicationc
 from kcontrol.controllers.resourcequota import reconcile as resourcequota
 from kcontrol.controllers.rootca import reconcile as rootca
 from kcontrol.controllers.serviceaccount import reconcile as serviceaccount
+from kcontrol.controllers.servicecidr import reconcile as servicecidr
 from kcontrol.controllers.statefulset import reconcile as statefulset
+from kcontrol.controllers.storagemigration import reconcile as storagemigration
 from kcontrol.controllers.tainteviction import reconcile as tainteviction
 from kcontrol.controllers.tokens import reconcile as tokens
 from kcontrol.controllers.volumebinder import reconcile as volumebinder
@@ -66,6 +68,7 @@ CONTROLLERS: tuple[Controller | Loop, ...] = (
     endpoints.reconcile,
     endpointslice.reconcile,
     endpointslicemirroring.reconcile,
+    servicecidr.reconcile,
     clusterdns.reconcile,
     loadbalancer.reconcile,
     networkpolicy.publish,
@@ -74,6 +77,7 @@ CONTROLLERS: tuple[Controller | Loop, ...] = (
     volumebinder.keep_volumes,
     volumebinder.expand,
     provision.reconcile,
+    attributes.modify,
     recycle.reconcile,
     snapshots.bind,
     snapshots.keep_content,
@@ -81,6 +85,7 @@ CONTROLLERS: tuple[Controller | Loop, ...] = (
     stores.publish,
     volumeprotection.protect_claims,
     volumeprotection.protect_volumes,
+    volumeprotection.protect_classes,
     ephemeralvolume.reconcile,
     attachdetach.reconcile,
     certificates.approve,
@@ -94,6 +99,7 @@ CONTROLLERS: tuple[Controller | Loop, ...] = (
     gatewayclass.reconcile,
     nodettl.reconcile,
     policystatus.reconcile,
+    storagemigration.reconcile,
     podgc.run,
     gc.run,
 )

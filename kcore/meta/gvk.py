@@ -83,6 +83,13 @@ VOLUMEATTACHMENTS = Resource('storage.k8s.io', 'v1', 'volumeattachments', 'Volum
 CSIDRIVERS = Resource('storage.k8s.io', 'v1', 'csidrivers', 'CSIDriver', namespaced=False)
 CSINODES = Resource('storage.k8s.io', 'v1', 'csinodes', 'CSINode', namespaced=False)
 RUNTIMECLASSES = Resource('node.k8s.io', 'v1', 'runtimeclasses', 'RuntimeClass', namespaced=False)
+SERVICECIDRS = Resource('networking.k8s.io', 'v1', 'servicecidrs', 'ServiceCIDR', namespaced=False)
+VOLUMEATTRIBUTESCLASSES = Resource(
+    'storage.k8s.io', 'v1', 'volumeattributesclasses', 'VolumeAttributesClass', namespaced=False
+)
+STORAGEVERSIONMIGRATIONS = Resource(
+    'storagemigration.k8s.io', 'v1', 'storageversionmigrations', 'StorageVersionMigration', namespaced=False
+)
 CRDS = Resource('apiextensions.k8s.io', 'v1', 'customresourcedefinitions', 'CustomResourceDefinition', namespaced=False)
 DEPLOYMENTS = Resource('apps', 'v1', 'deployments', 'Deployment')
 REPLICASETS = Resource('apps', 'v1', 'replicasets', 'ReplicaSet')

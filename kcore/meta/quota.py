@@ -177,13 +177,13 @@ def in_scope(quota: Obj, resource: str, obj: Obj) -> bool:
     if not wanted:
         return True
     if resource == 'persistentvolumeclaims':
-        classes = _attributes_classes(obj)
+        classes = attributes_classes(obj)
         return all(w['scopeName'] == 'VolumeAttributesClass' and _selects(w, classes) for w in wanted)
     return resource == 'pods' and all(_matches(w, spec_of(obj)) for w in wanted)
 
 
-def _attributes_classes(claim: Obj) -> set[str]:
-    """A claim's VolumeAttributesClasses: the requested one, the current one, and the target of a modification."""
+def attributes_classes(claim: Obj) -> set[str]:
+    """The VolumeAttributesClasses of a claim or volume: the requested, the current, and a modification's target."""
     spec, status = spec_of(claim), status_of(claim)
     modifying = (status.get('modifyVolumeStatus') or {}).get('targetVolumeAttributesClassName')
     named = (spec.get('volumeAttributesClassName'), status.get('currentVolumeAttributesClassName'), modifying)

@@ -13,22 +13,23 @@ CONDITIONS = {
     'apiservices.apiregistration.k8s.io': 'Available',
     'certificatesigningrequests.certificates.k8s.io': 'Approved Denied Failed',
     'customresourcedefinitions.apiextensions.k8s.io': 'Established NamesAccepted NonStructuralSchema Terminating '
-    'KubernetesAPIApprovalPolicyConformant',
+    'KubernetesAPIApprovalPolicyConformant StorageMigrating',
     'deployments.apps': 'Available Progressing ReplicaFailure',
     'flowschemas.flowcontrol.apiserver.k8s.io': 'Dangling',
-    'horizontalpodautoscalers.autoscaling': 'AbleToScale ScalingActive ScalingLimited',
+    'horizontalpodautoscalers.autoscaling': 'AbleToScale ScaledToZero ScalingActive ScalingLimited',
     'jobs.batch': 'Complete Failed FailureTarget SuccessCriteriaMet Suspended',
     'namespaces': 'NamespaceContentRemaining NamespaceDeletionContentFailure NamespaceDeletionDiscoveryFailure '
     'NamespaceDeletionGroupVersionParsingFailure NamespaceFinalizersRemaining',
     'nodes': 'DiskPressure MemoryPressure NetworkUnavailable PIDPressure Ready',
     'persistentvolumeclaims': 'ControllerResizeError FileSystemResizePending ModifyingVolume ModifyVolumeError '
-    'NodeResizeError Resizing',
+    'NodeResizeError Resizing Unused',
     'poddisruptionbudgets.policy': 'DisruptionAllowed',
     'pods': 'ContainersReady DisruptionTarget Initialized PodReadyToStartContainers PodResizeInProgress '
     'PodResizePending PodScheduled Ready',
     'replicasets.apps': 'ReplicaFailure',
     'replicationcontrollers': 'ReplicaFailure',
     'servicecidrs.networking.k8s.io': 'Ready',
+    'storageversionmigrations.storagemigration.k8s.io': 'Failed Running Succeeded',
 }
 PHASES = {
     'namespaces': 'Active Terminating',

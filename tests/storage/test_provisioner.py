@@ -20,6 +20,8 @@ from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SIMULATED, SNAPSH
 from kcore.meta.gvk import EVENTS, NODES, PODS, SERVICEACCOUNTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS as CLAIMS
 from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
+from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES as CLASSES
+from kcore.meta.objects import condition_is, name_of
 from knode.localvolumes import keeper, operations, trees
 from knode.localvolumes.__main__ import call
 from knode.node.config import NodeConfig
@@ -321,3 +323,34 @@ def test_recycle_does_not_guess_the_machine_of_an_unused_volume(play, tmp_path):
         term = {'matchExpressions': [{'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': ['a1', 'a2']}]}
         await site.patch(VOLUMES, 'old', nodeAffinity={'required': {'nodeSelectorTerms': [term]}})
         assert os.listdir(tmp_path / 'old') == []
+
+
+def test_a_claim_gets_and_changes_its_attributes_class_which_stays_while_it_is_named(play):
+    async def state(site):
+        claim = await site.get(CLAIMS, 'c')
+        volume = await site.api.get(VOLUMES, claim['spec']['volumeName'])
+        status, unfinished = claim['status'], claim['status'].get('modifyVolumeStatus', {})
+        assert volume['spec']['volumeAttributesClassName'] == status['currentVolumeAttributesClassName']
+        assert condition_is(claim, 'ModifyVolumeError') == (unfinished.get('status') == 'Infeasible')
+        return status['currentVolumeAttributesClassName'], unfinished.get('status')
+
+    async def add_class(site, name, driver=DRIVER):
+        await site.api.create(CLASSES, {'metadata': {'name': name}, 'driverName': driver, 'parameters': {'iops': '1'}})
+        await asyncio.sleep(2)
+
+    @play
+    async def _(site):
+        await add_class(site, 'slow')
+        await add_class(site, 'foreign', 'example.com')
+        await site.claim('refused', volumeAttributesClassName='foreign')
+        assert 'VolumeAttributesClass foreign is for example.com' in await site.events('ProvisioningFailed')
+        await site.filled(volumeAttributesClassName='slow')
+        assert await state(site) == ('slow', None)
+        await site.api.delete(CLASSES, 'slow')
+        for wanted, unfinished in (('foreign', 'Infeasible'), ('slow', None), ('fast', 'Pending')):
+            await site.patch(CLAIMS, 'c', volumeAttributesClassName=wanted)
+            assert await state(site) == ('slow', unfinished)
+        assert [name_of(one) for one in await site.api.list(CLASSES)] == ['foreign', 'slow']
+        await add_class(site, 'fast')
+        assert await state(site) == ('fast', None)
+        assert [name_of(one) for one in await site.api.list(CLASSES)] == ['fast', 'foreign']

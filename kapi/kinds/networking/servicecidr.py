@@ -1,6 +1,8 @@
-"""ServiceCIDR: a range of cluster IPs. The API server writes `kubernetes`, and allocates only from that one."""
+"""ServiceCIDR: a range of cluster IPs. The API server writes `kubernetes`, and allocates from all that are ready."""
 
 from __future__ import annotations
+
+from typing import Self
 
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
@@ -8,7 +10,8 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS
-from kcore.meta.gvk import Resource
+from kcore.features.gates import Gates
+from kcore.meta.gvk import SERVICECIDRS
 from kcore.meta.names import Complaints
 from kcore.meta.objects import spec_of
 
@@ -24,9 +27,13 @@ def _canonical(text: str) -> Complaints:
 
 class ServiceCidrStrategy(PlainStrategy):
     rechecks_name = False
-    status_on_create = True
-    separates_status = False
     status_keeps = RESET_FOR_STATUS
+
+    def under(self, gates: Gates) -> Self:
+        bound = super().under(gates)
+        bound.separates_status = gates.is_open('ServiceCIDRStatusFieldWiping')
+        bound.status_on_create = not bound.separates_status
+        return bound
 
     def check_create(self, obj: Field) -> None:
         cidrs = obj['spec']['cidrs']
@@ -55,7 +62,7 @@ class ServiceCidrStrategy(PlainStrategy):
 
 
 KIND = Kind(
-    resource=Resource('networking.k8s.io', 'v1', 'servicecidrs', 'ServiceCIDR', namespaced=False),
+    resource=SERVICECIDRS,
     strategy=ServiceCidrStrategy(),
     subresources=(Status(),),
     columns=(

@@ -29,12 +29,7 @@ class StorageClassStrategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         obj['provisioner'].name(formats.annotation_key)
-        parameters = obj['parameters']
-        if len(parameters) > 512:
-            parameters.too_long(512)
-        parameters.max_bytes(256 * 1024)
-        if '' in parameters:
-            parameters.holding('').invalid('field can not be empty.')
+        check_parameters(obj['parameters'])
         for policy in obj.filled('reclaimPolicy'):
             policy.one_of('Delete', 'Retain')
         obj['volumeBindingMode'].one_of('Immediate', 'WaitForFirstConsumer')
@@ -59,6 +54,14 @@ class StorageClassStrategy(PlainStrategy):
         for key in (one['key'] for term in obj['allowedTopologies'] for one in term['matchLabelExpressions']):
             if key.value in DEPRECATED_NODE_LABELS:
                 key.warn(DEPRECATED_NODE_LABELS[key.value])
+
+
+def check_parameters(parameters: Field) -> None:
+    if len(parameters) > 512:
+        parameters.too_long(512)
+    parameters.max_bytes(256 * 1024)
+    if '' in parameters:
+        parameters.holding('').invalid('field can not be empty.')
 
 
 def _topology_term(term: Field) -> Field:

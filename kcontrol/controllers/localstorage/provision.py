@@ -13,7 +13,7 @@ from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys, own_key
-from kcontrol.controllers.localstorage import placement
+from kcontrol.controllers.localstorage import attributes, placement
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, TORN
 from kcontrol.controllers.localstorage.stores import (
     RETRY,
@@ -28,6 +28,7 @@ from kcontrol.controllers.volumebinder.plan import PROVISIONED_BY, PROVISIONER, 
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.scheduler.nodeinfo import HOSTNAME
 from kcontrol.volumes import (
+    ATTRIBUTES,
     DELAYED,
     FREE,
     SELECTED_NODE,
@@ -133,6 +134,7 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
     The checks also run before a pod is scheduled, because the scheduler's events do not say what is wrong with a claim.
     """
     placement.check_claim(claim)
+    await attributes.check_class(c, claim)
     source = placement.source_of(c, claim) or {}
     store, size = get_path(source, 'spec.store') or '', math.ceil(asked_of(claim))
     if store and store != store_of(claim):
@@ -173,6 +175,7 @@ async def _create_volume(c: Ctx, claim: Obj, storage: Obj, local: Obj) -> None:
             'nodeAffinity': {'required': {'nodeSelectorTerms': [{'matchExpressions': rules}]}},
             'persistentVolumeReclaimPolicy': storage.get('reclaimPolicy') or 'Delete',
             'storageClassName': name_of(storage),
+            ATTRIBUTES: claim['spec'].get(ATTRIBUTES) or None,
         },
     }
     with contextlib.suppress(AlreadyExists):

@@ -13,9 +13,11 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from kcontrol.volumes import (
+    ATTRIBUTES,
     BY_CONTROLLER,
     CLASS_ANNOTATION,
     COMPLETED,
+    CURRENT_ATTRIBUTES,
     DELAYED,
     SELECTED_NODE,
     admits,
@@ -203,12 +205,17 @@ def _released(volume: Obj) -> VolumePlan:
 
 
 def claim_status(claim: Obj, volume: Obj | None, phase: Phase) -> Obj:
-    """The claim's complete new status. A claim that was bound keeps its capacity, which only an expansion changes."""
+    """The claim's complete new status. Once it is bound, only its driver changes its capacity and attributes class."""
     old = status_of(claim)
     if phase != 'Bound' or volume is None:
-        return {k: v for k, v in old.items() if k not in ('accessModes', 'capacity')} | {'phase': phase}
+        return {k: v for k, v in old.items() if k not in ('accessModes', 'capacity', CURRENT_ATTRIBUTES)} | {
+            'phase': phase
+        }
     capacity = old['capacity'] if old.get('phase') == 'Bound' and old.get('capacity') else volume['spec']['capacity']
-    return {**old, 'phase': 'Bound', 'accessModes': volume['spec'].get('accessModes') or [], 'capacity': capacity}
+    status = {**old, 'phase': 'Bound', 'accessModes': volume['spec'].get('accessModes') or [], 'capacity': capacity}
+    if old.get('phase') != 'Bound' and volume['spec'].get(ATTRIBUTES):
+        status[CURRENT_ATTRIBUTES] = volume['spec'][ATTRIBUTES]
+    return status
 
 
 def needs_growth(claim: Obj) -> bool:

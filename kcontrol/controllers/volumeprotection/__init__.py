@@ -1,1 +1,1 @@
-"""Claims and volumes in use are not deleted: a finalizer holds them."""
+"""Claims, volumes and attribute classes in use are not deleted: a finalizer holds them."""

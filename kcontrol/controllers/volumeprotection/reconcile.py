@@ -1,40 +1,45 @@
-"""Put the protecting finalizers on, and take them off what is deleted and no longer used.
+"""Put the protecting finalizers on, and take them off what is deleted and no longer used. Mark unused claims.
 
-Source: pkg/controller/volume/pvcprotection, pvprotection.
+Source: pkg/controller/volume/pvcprotection, pvprotection, vacprotection.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
+from copy import deepcopy
 
 from kclient.errors import NotFound
 from kclient.retry import change
 from kclient.store import Store
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.volumes import by_used_claim, claims_of
-from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
+from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, VOLUMEATTRIBUTESCLASSES, Resource
 from kcore.meta.objects import (
     Obj,
     controller_of,
     deleting,
     get_path,
+    is_pod_finished,
     key_of,
     name_of,
     namespace_of,
+    set_condition,
     spec_of,
+    status_of,
     uid_of,
 )
+from kcore.meta.quota import attributes_classes
 
 CLAIM_FINALIZER, VOLUME_FINALIZER = 'kubernetes.io/pvc-protection', 'kubernetes.io/pv-protection'
+CLASS_FINALIZER = 'kubernetes.io/vac-protection'
 
 
 def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The claims of a pod that has been deleted or shut down, which may have been their last user."""
-    pod = new if new is not None else old
-    if pod is None or (new is not None and not _shut_down(new)):
+    """The claims of a pod that has come, ended or gone, and so may be their first or last user."""
+    if old is not None and new is not None and not _shut_down(new) and not is_pod_finished(new):
         return ()
-    return by_used_claim(pod)
+    return by_used_claim(new or old or {})
 
 
 def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
@@ -65,7 +70,21 @@ async def protect_claims(c: Ctx, key: str) -> Result | None:
         return None
     used = not _by_release(claim) or in_use(claim, c.indexed(PODS, by_used_claim, key)) or await _in_use_now(c, claim)
     await _keep(c, PERSISTENTVOLUMECLAIMS, claim, CLAIM_FINALIZER, used=used)
+    if not deleting(claim) and c.gates.is_open('PersistentVolumeClaimUnusedSinceTime'):
+        await _mark_use(c, claim)
     return None
+
+
+async def _mark_use(c: Ctx, claim: Obj) -> None:
+    """Keep the condition Unused. Here a pod counts from its creation until it ends."""
+    pods = c.indexed(PODS, by_used_claim, key_of(claim))
+    if any(not is_pod_finished(pod) and not _foreign(claim, pod) for pod in pods):
+        status, reason, message = 'False', 'PodUsingPVC', 'A pod is currently referencing this PVC'
+    else:
+        status, reason, message = 'True', 'NoPodsUsingPVC', 'No pods are currently referencing this PVC'
+    wanted = {'status': deepcopy(status_of(claim))}
+    set_condition(wanted, 'Unused', status, c.now(), reason=reason, message=message)
+    await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, wanted['status'])
 
 
 def _by_release(claim: Obj) -> tuple[str, ...]:
@@ -104,6 +123,23 @@ async def protect_volumes(c: Ctx, key: str) -> Result | None:
         return None
     used = not deleting(volume) or get_path(volume, 'status.phase') == 'Bound'
     await _keep(c, PERSISTENTVOLUMES, volume, VOLUME_FINALIZER, used=used)
+    return None
+
+
+def classes_left(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """The VolumeAttributesClasses that a claim or volume no longer names."""
+    return attributes_classes(old or {}) - attributes_classes(new or {})
+
+
+@controller(
+    'vacprotection',
+    primary=VOLUMEATTRIBUTESCLASSES,
+    watches=[Watching(PERSISTENTVOLUMECLAIMS, classes_left), Watching(PERSISTENTVOLUMES, classes_left)],
+)
+async def protect_classes(c: Ctx, name: str) -> Result | None:
+    if (found := c.get(VOLUMEATTRIBUTESCLASSES, name)) is not None:
+        used = any(c.indexed(r, attributes_classes, name) for r in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES))
+        await _keep(c, VOLUMEATTRIBUTESCLASSES, found, CLASS_FINALIZER, used=used)
     return None
 
 

@@ -81,9 +81,13 @@ async def test_a_dry_run_does_not_check_the_range_of_a_node_port(api):
     assert fields_of(await api.post(f'{CORE}/services', service)) == {'spec.ports[0].nodePort'}
 
 
-async def test_the_status_of_a_service_range_is_written_and_owned_with_the_rest(api):
-    path = await stored(api, 'servicecidrs')
-    written = (await api.patch(path, {'status': {'conditions': [{'type': 'A'}]}})).json
+async def test_the_status_of_a_service_range_is_written_and_owned_with_the_rest_until_1_36(api, serve):
+    async def patched(api):
+        return (await api.patch(await stored(api, 'servicecidrs'), {'status': {'conditions': [{'type': 'A'}]}})).json
+
+    assert (await patched(api))['status'] == {}
+    async with serve(kubernetes_version='1.35') as earlier:
+        written = await patched(await earlier.user('admin', 'system:masters'))
     assert written['status']['conditions'][0]['type'] == 'A'
     assert 'f:status' in written['metadata']['managedFields'][0]['fieldsV1']
 

@@ -33,6 +33,8 @@ runtimeclasses: {handler: h}
 persistentvolumes: {spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, hostPath: {path: /a}}}
 persistentvolumeclaims: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
 storageclasses: {provisioner: a.io/B}
+volumeattributesclasses: {driverName: a.io, parameters: {a: b}}
+storageversionmigrations: {spec: {resource: {resource: a}}}
 csidrivers: {}
 csinodes: {spec: {drivers: [{name: d, nodeID: i}]}}
 csistoragecapacities: {storageClassName: s}

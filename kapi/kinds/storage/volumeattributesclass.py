@@ -1,0 +1,37 @@
+"""VolumeAttributesClass: settings of a driver's volumes that a claim may change later.
+
+Source: pkg/apis/storage/validation/validation.go.
+"""
+
+from __future__ import annotations
+
+from kapi.kinds import formats
+from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
+from kapi.kinds.printing import AGE, text
+from kapi.kinds.storage.storageclass import check_parameters
+from kapi.registry.kind import Col, Kind
+from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES
+
+
+class VolumeAttributesClassStrategy(PlainStrategy):
+    returns_deleted_object = True
+
+    def check(self, obj: Field) -> None:
+        obj['driverName'].name(formats.annotation_key)
+        check_parameters(obj['parameters'])
+        obj['parameters'].require('must contain at least one key/value pair')
+
+    def check_update(self, obj: Field) -> None:
+        for key in ('driverName', 'parameters'):
+            if obj[key].changed:
+                obj[key].forbidden(f'updates to {key} are forbidden.')
+
+
+KIND = Kind(
+    resource=VOLUMEATTRIBUTESCLASSES,
+    strategy=VolumeAttributesClassStrategy(),
+    short=('vac',),
+    columns=(Col('DriverName', text('driverName'), description='The driver that applies the parameters.'), AGE),
+    gate='VolumeAttributesClass',
+)

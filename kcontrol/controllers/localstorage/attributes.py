@@ -1,0 +1,75 @@
+"""Gives local volumes the VolumeAttributesClass that their claims name. A directory has no setting that it changes.
+
+Source of the status and of event reasons: external-resizer pkg/modifycontroller, external-provisioner.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from kclient.errors import NotFound
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
+from kcontrol.controllers.localstorage.stores import Refusal
+from kcontrol.volumes import ATTRIBUTES, CURRENT_ATTRIBUTES
+from kcore.contracts.localvolumes import DRIVER, store_of
+from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, VOLUMEATTRIBUTESCLASSES
+from kcore.meta.objects import Obj, key_of, name_of, spec_of, status_of
+from kcore.meta.quota import attributes_classes
+from kcore.meta.times import format_time
+
+_ERROR = 'ModifyVolumeError'
+
+
+async def check_class(c: Ctx, claim: Obj) -> None:
+    """Raise Refusal unless a new local volume can have the claim's class."""
+    if name := spec_of(claim).get(ATTRIBUTES):
+        try:
+            why = _mismatch(await c.client.get(VOLUMEATTRIBUTESCLASSES, name))
+        except NotFound as e:
+            why = str(e)
+        if why:
+            raise Refusal(why)
+
+
+def _mismatch(found: Obj) -> str:
+    driver = found['driverName']
+    return '' if driver == DRIVER else f'VolumeAttributesClass {name_of(found)} is for {driver}, not for {DRIVER}'
+
+
+def _claims_of_class(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    return map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, attributes_classes, name_of(new or old or {})))
+
+
+@controller(
+    'volumemodifier',
+    primary=PERSISTENTVOLUMECLAIMS,
+    watches=[Watching(VOLUMEATTRIBUTESCLASSES, _claims_of_class), Watching(PERSISTENTVOLUMES, no_keys)],
+)
+async def modify(c: Ctx, key: str) -> Result | None:
+    claim = c.get(PERSISTENTVOLUMECLAIMS, key)
+    if claim is None or status_of(claim).get('phase') != 'Bound' or not attributes_classes(claim):
+        return None
+    volume = c.get(PERSISTENTVOLUMES, claim['spec']['volumeName'])
+    if volume is None or not store_of(volume):
+        return None
+    wanted, old = claim['spec'].get(ATTRIBUTES), status_of(claim)
+    others = [x for x in old.get('conditions') or () if x['type'] != _ERROR]
+    status = {k: v for k, v in old.items() if k not in ('modifyVolumeStatus', 'conditions')}
+    status |= {'conditions': others} if others else {}
+    if not wanted or wanted == old.get(CURRENT_ATTRIBUTES):  # done, or taken back
+        await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status)
+    elif (found := c.get(VOLUMEATTRIBUTESCLASSES, wanted)) is None:
+        await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status | _unfinished(wanted, 'Pending'))
+    elif not (why := _mismatch(found)):
+        await c.patch(PERSISTENTVOLUMES, volume, {'spec': {ATTRIBUTES: wanted}}, conditional=False)
+        await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status | {CURRENT_ATTRIBUTES: wanted})
+        c.event(claim, 'Normal', 'VolumeModifySuccessful', f'modified volume {name_of(volume)} with vac {wanted}')
+    elif not (refused := _unfinished(wanted, 'Infeasible')).items() <= old.items():
+        error = {'type': _ERROR, 'status': 'True', 'lastTransitionTime': format_time(c.now()), 'message': why}
+        await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status | refused | {'conditions': [*others, error]})
+        c.event(claim, 'Warning', 'VolumeModifyFailed', why)
+    return None
+
+
+def _unfinished(target: str, state: str) -> Obj:
+    return {'modifyVolumeStatus': {'targetVolumeAttributesClassName': target, 'status': state}}

@@ -1,0 +1,70 @@
+"""The ServiceCIDR controller: the condition Ready, and the finalizer that keeps a range for its Services.
+
+Source: pkg/controller/servicecidrs. Differs: it reads the Services, which are cached anyway, instead of their
+IPAddresses. A range that overlaps reserved addresses does not become ready.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from copy import deepcopy
+from ipaddress import ip_address
+
+from kcontrol.controller import Ctx, Result, Watching, controller, own_key
+from kcore.contracts.serviceranges import networks_of, why_unusable
+from kcore.meta.gvk import SERVICECIDRS, SERVICES
+from kcore.meta.objects import Obj, deleting, key_of, set_condition, spec_of, status_of
+from kcore.meta.times import parse_time
+
+FINALIZER = 'networking.k8s.io/service-cidr-finalizer'
+GRACE_S = 10.0
+"""A deleted range stays this long, because an API server may be giving out one of its addresses."""
+IN_USE = 'There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR'
+
+
+def deleted_ranges(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
+    return [key_of(one) for one in c.list(SERVICECIDRS) if deleting(one)]
+
+
+def own_and_deleted(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """A changed range, and the deleted ones whose addresses it may take over."""
+    return {*own_key(c, old, new), *deleted_ranges(c, old, new)}
+
+
+@controller('servicecidr', primary=SERVICECIDRS, concerns=own_and_deleted, watches=[Watching(SERVICES, deleted_ranges)])
+async def reconcile(c: Ctx, key: str) -> Result | None:
+    found = c.get(SERVICECIDRS, key)
+    if found is None:
+        return None
+    held = found['metadata'].get('finalizers') or []
+    if not deleting(found):
+        if FINALIZER not in held:
+            found = await c.patch(SERVICECIDRS, found, {'metadata': {'finalizers': [*held, FINALIZER]}})
+        if why := why_unusable(found, c.config.cluster_cidr):
+            await _set_ready(c, found, 'False', 'Reserved', why)
+        else:
+            await _set_ready(c, found, 'True', '', 'Kubernetes Service CIDR is ready')
+    elif _is_needed(c, found):
+        await _set_ready(c, found, 'False', 'Terminating', IN_USE)
+    elif (left_s := GRACE_S - (c.now() - parse_time(found['metadata']['deletionTimestamp'])).total_seconds()) > 0:
+        return Result(left_s)
+    elif FINALIZER in held:
+        await c.patch(SERVICECIDRS, found, {'metadata': {'finalizers': [f for f in held if f != FINALIZER] or None}})
+    return None
+
+
+def _is_needed(c: Ctx, deleted: Obj) -> bool:
+    """Whether a Service has an address that only this range covers."""
+    staying = (x for x in c.list(SERVICECIDRS) if not deleting(x) and not why_unusable(x, c.config.cluster_cidr))
+    own, others = networks_of(deleted), [network for one in staying for network in networks_of(one)]
+    named = (spec_of(service).get('clusterIP') for service in c.list(SERVICES))
+    addresses = (ip_address(text) for text in named if text and text != 'None')
+    return any(any(ip in n for n in own) and not any(ip in n for n in others) for ip in addresses)
+
+
+async def _set_ready(c: Ctx, found: Obj, status: str, reason: str, message: str) -> None:
+    wanted = {'status': deepcopy(status_of(found))}
+    set_condition(wanted, 'Ready', status, c.now(), reason=reason, message=message)
+    for condition in wanted['status']['conditions']:
+        condition.setdefault('reason', '')  # as it is served
+    await c.patch_status(SERVICECIDRS, found, wanted['status'])

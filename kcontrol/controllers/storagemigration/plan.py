@@ -1,0 +1,78 @@
+"""Which migration runs, and the statuses of a migration and of its CRD. Pure.
+
+Source: pkg/controller/storageversionmigrator/migrationrunner.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import NamedTuple
+
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, condition_is, get_condition, name_of, status_of
+from kcore.meta.times import format_time
+
+RUNNING, SUCCEEDED, FAILED, MIGRATING = 'Running', 'Succeeded', 'Failed', 'StorageMigrating'
+_TRIMMED = 'The migration has succeeded and the stored versions have been updated'
+_NOT_TRIMMED = 'The migration has succeeded but the stored versions have not been updated due to a generation mismatch'
+
+
+class Said(NamedTuple):
+    """A condition without its time."""
+
+    type: str
+    status: str
+    reason: str
+    message: str
+
+
+def resource_name(migration: Obj) -> str:
+    """The migrated resource as `plural.group`, which is also the name of its CRD."""
+    named = migration['spec']['resource']
+    return '.'.join(filter(None, (named['resource'], named.get('group'))))
+
+
+def has_ended(migration: Obj) -> bool:
+    return condition_is(migration, SUCCEEDED) or condition_is(migration, FAILED)
+
+
+def whose_turn(migrations: Iterable[Obj]) -> Obj | None:
+    """Of the migrations of one resource, the one that runs, or else the oldest that waits."""
+    unfinished = (one for one in migrations if condition_is(one, RUNNING) or not has_ended(one))
+    return min(unfinished, key=_place, default=None)
+
+
+def _place(migration: Obj) -> tuple[bool, str, str]:
+    return not condition_is(migration, RUNNING), migration['metadata']['creationTimestamp'], name_of(migration)
+
+
+def custom_resource(crd: Obj) -> Resource | None:
+    """The resource of a CRD in a served version, if possible the stored one, which needs no conversion."""
+    spec = crd['spec']
+    served = sorted((v for v in spec['versions'] if v.get('served')), key=lambda v: not v.get('storage'))
+    if not served or not condition_is(crd, 'Established'):
+        return None
+    names = spec['names']
+    return Resource(spec['group'], served[0]['name'], names['plural'], names['kind'], spec['scope'] == 'Namespaced')
+
+
+def with_condition(obj: Obj, said: Said, now: datetime) -> Obj:
+    """The object's whole status with this condition."""
+    new: Obj = {**said._asdict(), 'lastTransitionTime': format_time(now)}
+    if generation := obj['metadata'].get('generation'):
+        new['observedGeneration'] = generation
+    conditions = {held['type']: held for held in status_of(obj).get('conditions') or ()}
+    return {**status_of(obj), 'conditions': [*(conditions | {said.type: new}).values()]}
+
+
+def crd_afterwards(crd: Obj, migration: Obj, now: datetime) -> Obj:
+    """The CRD's status after a migration. If its spec has changed meanwhile, objects may have any version again."""
+    if not condition_is(migration, SUCCEEDED):
+        return with_condition(crd, Said(MIGRATING, 'False', 'MigrationFailed', 'The migration has failed'), now)
+    unchanged = (get_condition(crd, MIGRATING) or {}).get('observedGeneration') == crd['metadata']['generation']
+    text = _TRIMMED if unchanged else _NOT_TRIMMED
+    status = with_condition(crd, Said(MIGRATING, 'False', 'MigrationSucceeded', text), now)
+    if unchanged:
+        status['storedVersions'] = [version['name'] for version in crd['spec']['versions'] if version.get('storage')]
+    return status
