@@ -8,7 +8,8 @@ It would start a rollout if it saw a Deployment in one form and its ReplicaSet i
 readers also get such a template as it is stored; only a write sees its normal form.
 
 What was stored under Kubernetes 1.33 has `"creationTimestamp":null` in its templates. A later release reads it
-without, or else its next write would seem to change the spec.
+without, or else its next write would seem to change the spec. The same holds for a StatefulSet's `maxUnavailable`,
+whose default is newer than the object.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ log = structlog.get_logger('kapi.registry')
 _EARLIER = re.compile(rb'\{"apiVersion":"([^"]+)","kind":"(\w+)"')
 _CURRENT = re.compile(rb'\{"kind":"(\w+)","apiVersion":"([^"]+)"')
 _UNDATED = b'"creationTimestamp":null'
+_MAX_UNAVAILABLE = 'MaxUnavailableStatefulSet'
 _WORKLOADS = frozenset({b'ControllerRevision', b'DaemonSet', b'Deployment', b'ReplicaSet', b'StatefulSet'})
 
 
@@ -49,6 +51,7 @@ class EarlierObjects:
         self._kinds = {(k.resource.api_version.encode(), k.resource.kind.encode()): k for k in kinds}
         self._omits_null = any(k.strategy.gates.is_open(OMITTED_TIMESTAMP) for k in self._kinds.values())
         self._keep_templates = keep_templates and not self._omits_null  # 0.2.0 serves only Kubernetes 1.33
+        self._has_max_unavailable = any(k.strategy.gates.is_open(_MAX_UNAVAILABLE) for k in self._kinds.values())
         self._workloads: set[str] = set()
         """Keys whose stored template may have the earlier form."""
 
@@ -105,7 +108,14 @@ class EarlierObjects:
         return event if value is event.value and prev is event.prev else replace(event, value=value, prev=prev)
 
     def _may_differ(self, value: bytes) -> bool:
-        return _EARLIER.match(value) is not None or (self._omits_null and _UNDATED in value)
+        return _EARLIER.match(value) is not None or self._is_of_earlier_kubernetes(value)
+
+    def _is_of_earlier_kubernetes(self, value: bytes) -> bool:
+        return (self._omits_null and _UNDATED in value) or self._lacks_default(value)
+
+    def _lacks_default(self, value: bytes) -> bool:
+        is_set = self._has_max_unavailable and value.startswith(b'{"kind":"StatefulSet","apiVersion":"apps/v1"')
+        return is_set and b'"rollingUpdate":' in value and b'"maxUnavailable":' not in value
 
     def _seen(self, found: Versioned) -> Versioned:
         value = self._normal(found.key, found.value, self._keep_templates)
@@ -114,7 +124,7 @@ class EarlierObjects:
     def _normal(self, key: str, value: bytes, keep_template: bool) -> bytes:
         named = _EARLIER.match(value)
         if named is None:
-            return self._without_null(value) if self._omits_null and _UNDATED in value else value
+            return self._moved(value) if self._is_of_earlier_kubernetes(value) else value
         if (named[1], named[2]) not in self._kinds:
             return value
         if named[2] in _WORKLOADS:
@@ -135,12 +145,14 @@ class EarlierObjects:
             log.warning('an object of an earlier release is served as it is stored', key=key, err=repr(e))
             return value
 
-    def _without_null(self, value: bytes) -> bytes:
+    def _moved(self, value: bytes) -> bytes:
         named = _CURRENT.match(value)
         kind = self._kinds.get((named[2], named[1])) if named else None
         if kind is None or (schema := _schema_of(kind)) is None:
             return value
         schema.sift(obj := orjson.loads(value))
+        if self._lacks_default(value):
+            kind.strategy.default(obj)
         return encode(obj)
 
     def _normal_revision(self, revision: Obj) -> None:
