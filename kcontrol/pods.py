@@ -1,4 +1,4 @@
-"""Creating and deleting many pods with slow start, and emitting events on their owner.
+"""Creating and deleting many pods with slow start, emitting events on their owner, and marking them as disrupted.
 
 Theory: creations go out in batches of 1, 2, 4, …; a batch with a failure is the last one, so that a quota or a broken
 admission is met once and not five hundred times. Source: pkg/controller/replicaset/replica_set.go (slowStartBatch).
@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 from kcontrol.controller import Ctx
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, key_of, name_of
+from kcore.meta.objects import Obj, key_of, name_of, status_of
+from kcore.meta.times import format_time
 
 PARALLEL_MAX = 50
 """Requests in flight for one owner."""
@@ -98,6 +100,13 @@ async def _delete(c: Ctx, owner: Obj, pod: Obj, words: Words) -> None:
         c.event(owner, 'Warning', 'FailedDelete', words.not_deleted.format(name=name_of(pod), error=e))
         raise
     c.event(owner, 'Normal', 'SuccessfulDelete', words.deleted.format(name=name_of(pod)))
+
+
+def with_disruption(pod: Obj, now: datetime, status: str, **texts: str) -> list[Obj]:
+    """The pod's conditions with a new DisruptionTarget. `texts` are its reason and message."""
+    target = {'type': 'DisruptionTarget', 'status': status, 'lastTransitionTime': format_time(now), **texts}
+    others = [x for x in status_of(pod).get('conditions') or () if x.get('type') != target['type']]
+    return [*others, {**target, 'observedGeneration': pod['metadata'].get('generation')}]
 
 
 async def _all(calls: Sequence[Callable[[], Awaitable[None]]]) -> list[ApiError]:

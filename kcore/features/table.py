@@ -114,7 +114,8 @@ GATES |= dict.fromkeys((  # these are open in all releases, so `--feature-gates`
     'DisableNodeKubeProxyVersion', 'ElasticIndexedJob', 'GracefulNodeShutdown',
     'GracefulNodeShutdownBasedOnPodPriority', 'ImageMaximumGCAge', 'InPlacePodVerticalScaling',
     'JobBackoffLimitPerIndex', 'JobManagedBy', 'JobPodReplacementPolicy', 'JobSuccessPolicy', 'LoadBalancerIPMode',
-    'MatchLabelKeysInPodAffinity', 'MatchLabelKeysInPodTopologySpread', 'NodeInclusionPolicyInPodTopologySpread',
+    'MatchLabelKeysInPodAffinity', 'MatchLabelKeysInPodTopologySpread', 'MultiCIDRServiceAllocator',
+    'NodeInclusionPolicyInPodTopologySpread',
     'OrderedNamespaceDeletion', 'PodDeletionCost', 'PodDisruptionConditions', 'PodIndexLabel',
     'PodLifecycleSleepAction', 'PodLifecycleSleepActionAllowZero', 'PodReadyToStartContainersCondition',
     'PodSchedulingReadiness', 'PortForwardWebsockets', 'RecursiveReadOnlyMounts', 'RelaxedDNSSearchValidation',
@@ -203,6 +204,7 @@ RULES: dict[str, Gate] = {
     'allocations list each configuration once': Gate(37),
     'errors of selectors name the device': Gate(37),
     'the scheduler reports where it preempts': Gate(37),
+    'OnDelete completes the update of a StatefulSet': Gate(37),
     # Nodes.
     'a completed resize is an event': Gate(34),
     'each step of a resize is an event': Gate(35),

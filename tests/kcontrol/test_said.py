@@ -18,9 +18,9 @@ from tests.support.plane import Nodes, Plane, run_virtually
 
 EXPECTED = {
     ('node-controller', 'Node', 'RegisteredNode', 'Node a event: Registered Node a in Controller'),
-    ('statefulset-controller', 'StatefulSet', 'SuccessfulCreate', 'create Pod db-0 in StatefulSet db successful'),
-    ('statefulset-controller', 'StatefulSet', 'SuccessfulCreate', 'create Pod db-1 in StatefulSet db successful'),
-    ('statefulset-controller', 'StatefulSet', 'SuccessfulDelete', 'delete Pod db-1 in StatefulSet db successful'),
+    ('statefulset-controller', 'StatefulSet', 'SuccessfulCreate', 'Create Pod db-0 in StatefulSet db successful'),
+    ('statefulset-controller', 'StatefulSet', 'SuccessfulCreate', 'Create Pod db-1 in StatefulSet db successful'),
+    ('statefulset-controller', 'StatefulSet', 'SuccessfulDelete', 'Delete Pod db-1 in StatefulSet db successful'),
     ('replication-controller', 'ReplicationController', 'SuccessfulCreate', 'Created pod: rc-'),
     ('controllermanager', 'PodDisruptionBudget', 'NoPods', 'No matching pods found'),
     ('deployment-controller', 'Deployment', 'ScalingReplicaSet', 'Scaled up replica set web-'),

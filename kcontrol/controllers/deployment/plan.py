@@ -13,8 +13,19 @@ from datetime import datetime
 
 from kcontrol.claim import selector_of
 from kcontrol.controllers.deployment import history, rollout
-from kcontrol.controllers.deployment.status import DONE, PROGRESSING, Text, complete, counts, deadline_s, plan_status
+from kcontrol.controllers.deployment.status import (
+    DONE,
+    PROGRESSING,
+    Text,
+    complete,
+    counts,
+    deadline_s,
+    plan_status,
+    terminating,
+)
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import DEPLOYMENTS
+from kcore.meta.names import DNS_SUBDOMAIN_MAX
 from kcore.meta.objects import Obj, annotations_of, deleting, get_condition, name_of, owner_ref, status_of
 
 
@@ -55,6 +66,7 @@ class View:
     """All ReplicaSets that the Deployment controls."""
     old_pods_left: bool = False
     """A pod of an old set has not finished (for Recreate)."""
+    gates: Gates = DEFAULT
 
     @property
     def new(self) -> Obj | None:
@@ -139,7 +151,7 @@ def _with_revision(view: View, step: Plan) -> Plan:
 
 def _with_new_set(view: View) -> Plan:
     d = view.deployment
-    rs = new_set(d, view.old)
+    rs = new_set(d, view.old, view.gates)
     number = str(history.next_revision(view.old))
     return Plan(
         create=rs,
@@ -148,7 +160,7 @@ def _with_new_set(view: View) -> Plan:
     )
 
 
-def new_set(d: Obj, old: Sequence[Obj]) -> Obj:
+def new_set(d: Obj, old: Sequence[Obj], gates: Gates) -> Obj:
     """The ReplicaSet for the present template, at its first size."""
     template = d['spec']['template']
     digest = history.template_hash(template, int(status_of(d).get('collisionCount') or 0))
@@ -165,11 +177,13 @@ def new_set(d: Obj, old: Sequence[Obj]) -> Obj:
     }
     if d['spec'].get('minReadySeconds'):
         spec['minReadySeconds'] = d['spec']['minReadySeconds']
+    cut = gates.is_open('long names of Deployments are cut for their ReplicaSets')
+    stem = name_of(d)[: DNS_SUBDOMAIN_MAX - len(digest) - 1] if cut else name_of(d)
     return {
         'apiVersion': 'apps/v1',
         'kind': 'ReplicaSet',
         'metadata': {
-            'name': f'{name_of(d)}-{digest}',
+            'name': f'{stem}-{digest}',
             'namespace': d['metadata']['namespace'],
             'labels': labels,
             'annotations': annotations,
@@ -214,7 +228,11 @@ def _forgettable(rs: Obj) -> bool:
 
 def next_status(view: View, now: datetime, note: Text | None) -> Obj:
     """The status after the pass, from what was seen before it."""
-    return plan_status(view.deployment, view.new, view.sets, now, note=note)
+    status = plan_status(view.deployment, view.new, view.sets, now, note=note)
+    status.pop('terminatingReplicas', None)
+    if view.gates.is_open('DeploymentReplicaSetTerminatingReplicas') and (count := terminating(view.sets)) is not None:
+        status['terminatingReplicas'] = count
+    return status
 
 
 __all__ = ['DONE', 'Plan', 'Scale', 'View', 'cleanup', 'next_status', 'plan']

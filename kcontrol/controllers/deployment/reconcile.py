@@ -42,12 +42,12 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     candidates = [*c.owned(REPLICASETS, d), *c.orphans(REPLICASETS, namespace_of(d))]
     sets = await carry_out(c, plan_claim(d, candidates), d, DEPLOYMENTS, REPLICASETS)
     view = View(d, tuple(sets))
-    view = View(d, tuple(sets), _old_pods_left(c, view.old))
+    view = View(d, tuple(sets), _old_pods_left(c, view.old), c.gates)
     step = plan(view)
     d = await _write(c, view, step)
     if d is None:
         return None
-    status = next_status(View(d, view.sets, view.old_pods_left), c.now(), step.note)
+    status = next_status(View(d, view.sets, view.old_pods_left, c.gates), c.now(), step.note)
     await c.patch_status(DEPLOYMENTS, d, status)
     wait = recheck_s(d, status, c.now())
     return Result(wait) if wait is not None else None

@@ -36,6 +36,12 @@ def counts(deployment: Obj, new: Obj | None, sets: Sequence[Obj]) -> Obj:
     }
 
 
+def terminating(sets: Sequence[Obj]) -> int | None:
+    """The terminating pods of all sets; None while a set's status is from a controller that did not count them."""
+    seen = [status_of(rs).get('terminatingReplicas') for rs in sets if observed(rs, 'observedGeneration')]
+    return None if None in seen else sum(filter(None, seen))
+
+
 def complete(deployment: Obj, figures: Obj) -> bool:
     """Whether the rollout is complete: every replica is new and available, and no other is left."""
     goal = wanted(deployment)

@@ -16,6 +16,7 @@ from kcontrol.controllers.disruption.plan import (
     unmanaged,
 )
 from kcontrol.kinds import PODDISRUPTIONBUDGETS, REPLICATIONCONTROLLERS, STATEFULSETS
+from kcontrol.pods import with_disruption
 from kcontrol.selecting import selected, selecting
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
@@ -29,7 +30,6 @@ from kcore.meta.objects import (
     spec_of,
 )
 from kcore.meta.selectors import LabelSelector, from_label_selector
-from kcore.meta.times import format_time
 
 _KNOWN = (REPLICASETS, REPLICATIONCONTROLLERS, STATEFULSETS, DEPLOYMENTS)
 RETRY_S = 60.0
@@ -162,7 +162,5 @@ async def take_back(c: Ctx, key: str) -> Result | None:
         return None
     if wait > 0:
         return Result(wait)
-    held = [x for x in pod['status']['conditions'] if x.get('type') != 'DisruptionTarget']
-    off = {'type': 'DisruptionTarget', 'status': 'False', 'lastTransitionTime': format_time(c.now())}
-    await c.patch_status(PODS, pod, {**pod['status'], 'conditions': [*held, off]})
+    await c.patch_status(PODS, pod, {**pod['status'], 'conditions': with_disruption(pod, c.now(), 'False')})
     return None

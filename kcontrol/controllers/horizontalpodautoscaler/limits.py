@@ -34,6 +34,8 @@ class Past:
     ups: list[tuple[datetime, int]] = field(default_factory=list)
     """The recent scale-ups, as (time, replicas added)."""
     downs: list[tuple[datetime, int]] = field(default_factory=list)
+    generation: int | None = None
+    """The autoscaler's generation at the last pass, if it has one."""
 
     def begin(self, current: int, now: datetime) -> None:
         """Record the current scale as a recommendation, so that a new leader does not scale down at once."""

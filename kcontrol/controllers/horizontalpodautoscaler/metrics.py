@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from decimal import Decimal
 from urllib.parse import quote
 
 import orjson
@@ -26,6 +27,7 @@ from kcontrol.controllers.horizontalpodautoscaler.replicas import (
     propose,
     requests_of,
 )
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of
 from kcore.meta.selectors import from_label_selector, go_selector
@@ -48,6 +50,7 @@ class Target:
     observed: int
     selector: str
     pods: Sequence[Obj]
+    gates: Gates = DEFAULT
 
 
 async def answer(client: Client, metric: Obj, target: Target, tolerances: Tolerances, found: Discovery) -> Answer:
@@ -66,7 +69,7 @@ async def answer(client: Client, metric: Obj, target: Target, tolerances: Tolera
     except (ApiError, NoMetric) as e:
         error = f'{_trouble(kind, source, target.namespace)}{e}'
         return Answer(name, None, None, error, f'FailedGet{kind}Metric', _context(kind, source))
-    return Answer(name, proposal, _current(kind, source, proposal))
+    return Answer(name, proposal, _current(kind, source, proposal, target.gates))
 
 
 def _metric(source: Obj) -> str:
@@ -149,7 +152,7 @@ def _resource(
         assumed = {name_of(p): wanted for p in target.pods}
         return propose(target.replicas, groups, samples, by_average(wanted), assumed=assumed, tolerances=tolerances)
     percent = int(goal['averageUtilization'])
-    requests = {name_of(p): requests_of(p, resource, container) for p in target.pods}
+    requests = {name_of(p): requests_of(p, resource, container, target.gates) for p in target.pods}
     # On the way down a pod without a metric is taken to use all that it asked for, or the target when that is more.
     assumed = {name: amount * max(100, percent) // 100 for name, amount in requests.items()}
     return propose(
@@ -251,12 +254,11 @@ def _refusal(code: int, path: str, raw: bytes) -> str:
         return f'{said} (get {resource}.{group})'
 
 
-def _current(kind: str, source: Obj, proposal: Proposal) -> Obj:
-    amount: Obj = {}
-    if kind in ('Object', 'External') and (source.get('target') or {}).get('averageValue') is None:
-        amount['value'] = f'{proposal.average}m' if proposal.average % 1000 else str(proposal.average // 1000)
-    else:
-        amount['averageValue'] = f'{proposal.average}m' if proposal.average % 1000 else str(proposal.average // 1000)
+def _current(kind: str, source: Obj, proposal: Proposal, gates: Gates) -> Obj:
+    is_total = kind in ('Object', 'External') and (source.get('target') or {}).get('averageValue') is None
+    binary = source.get('name') == 'memory' and gates.is_open('autoscalers show memory in binary units')
+    text = quantity.format(Decimal(proposal.average).scaleb(-3), 'BinarySI' if binary else 'DecimalSI')
+    amount: Obj = {'value' if is_total else 'averageValue': text}
     if proposal.utilization is not None:
         amount['averageUtilization'] = proposal.utilization
     shown = {k: source[k] for k in ('name', 'container', 'metric', 'describedObject') if k in source}

@@ -11,10 +11,13 @@ from datetime import datetime
 
 from kcontrol.controllers.horizontalpodautoscaler.limits import Past, Verdict, limit, stabilize
 from kcontrol.controllers.horizontalpodautoscaler.replicas import Proposal
-from kcore.meta.objects import Obj, set_condition, status_of
+from kcore.features.gates import DEFAULT, Gates
+from kcore.meta.objects import Obj, condition_is, set_condition, status_of
 from kcore.meta.times import format_time
 
 NO_SELECTOR, AMBIGUOUS = 'SelectorRequired', 'AmbiguousSelector'
+AT_ZERO = 'ScaledToZero'
+_TOO_FEW = 'Current number of replicas below Spec.MinReplicas'
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +46,21 @@ class Plan:
     error: str = ''
 
 
-def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: datetime) -> Plan:
+def reads_metrics(hpa: Obj, current: int, gates: Gates) -> bool:
+    """Whether the metrics decide this pass.
+
+    A target without replicas is left alone, unless the autoscaler itself has taken it there.
+    """
+    spec = hpa['spec']
+    if current or not gates.is_open('HPAScaleToZero'):
+        return int(spec.get('minReplicas', 1)) <= current <= int(spec['maxReplicas'])
+    without_pods = any(metric.get('type') in {'Object', 'External'} for metric in spec.get('metrics') or ())
+    return condition_is(hpa, AT_ZERO) and (without_pods or spec.get('minReplicas') != 0)
+
+
+def plan(
+    hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: datetime, *, gates: Gates = DEFAULT
+) -> Plan:
     """Plan one pass of an autoscaler, and add to `past`. `current` is the replicas of the target's scale."""
     spec = hpa['spec']
     low, high = int(spec.get('minReplicas', 1)), int(spec['maxReplicas'])
@@ -55,14 +72,14 @@ def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: dat
         ('True', 'SucceededGetScale', "the HPA controller was able to get the target's current scale"),
         now,
     )
-    if current == 0 and low != 0:
+    if current == 0 and not reads_metrics(hpa, current, gates):
         text = 'scaling is disabled since the replica count of the target is zero'
         _say(holder, 'ScalingActive', ('False', 'ScalingDisabled', text), now)
         return _result(hpa, holder, current, 0, answers, rescale=False)
     if current > high:
         return _result(hpa, holder, current, high, answers, why='Current number of replicas above Spec.MaxReplicas')
-    if current < low:
-        return _result(hpa, holder, current, low, answers, why='Current number of replicas below Spec.MinReplicas')
+    if 0 < current < low:
+        return _result(hpa, holder, current, low, answers, why=_TOO_FEW)
     good = [a for a in answers if a.proposal is not None]
     bad = [a for a in answers if a.proposal is None]
     best = max(good, key=lambda a: a.proposal.replicas if a.proposal else 0, default=None)
@@ -93,6 +110,8 @@ def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: dat
     desired, limited = limit(past, spec, current, stable, now)
     _say(holder, 'AbleToScale', able, now)
     _say(holder, 'ScalingLimited', limited, now)
+    if desired < low:  # minReplicas was raised while the target was at zero
+        return _result(hpa, holder, current, low, answers, why=_TOO_FEW)
     why = f'{best.name} above target' if desired > current else 'All metrics below target'
     return _result(hpa, holder, current, desired, answers, why=why)
 
@@ -120,14 +139,26 @@ def _result(
         del status['currentReplicas']
     if metrics:
         status['currentMetrics'] = metrics
+    if generation := hpa['metadata'].get('generation'):
+        status['observedGeneration'] = generation
     if old.get('lastScaleTime'):
         status['lastScaleTime'] = old['lastScaleTime']
     return Plan(desired, desired != current if rescale is None else rescale, status, why, error)
 
 
-def after_rescale(step: Plan, now: datetime) -> Obj:
+def during_rescale(step: Plan, now: datetime, gates: Gates) -> Obj:
+    """The autoscaler's status with the condition that says whether it takes the target to zero."""
+    holder = _holder({'status': step.status})
+    if gates.is_open('HPAScaleToZero'):
+        there = ('True', AT_ZERO, 'the HPA controller scaled the workload to zero')
+        elsewhere = ('False', 'NotScaledToZero', 'the HPA controller did not scale the workload to zero')
+        _say(holder, AT_ZERO, elsewhere if step.replicas else there, now)
+    return {**step.status, **holder['status']}
+
+
+def after_rescale(step: Plan, now: datetime, gates: Gates = DEFAULT) -> Obj:
     """The autoscaler's status after the scale was written."""
-    holder: Obj = {'status': {**step.status, 'conditions': [dict(c) for c in step.status['conditions']]}}
+    holder: Obj = {'status': during_rescale(step, now, gates)}
     text = f'the HPA controller was able to update the target scale to {step.replicas}'
     _say(holder, 'AbleToScale', ('True', 'SucceededRescale', text), now)
     return {**holder['status'], 'lastScaleTime': format_time(now)}

@@ -13,8 +13,10 @@ from kcontrol.controllers.horizontalpodautoscaler.plan import (
     Plan,
     after_refusal,
     after_rescale,
+    during_rescale,
     no_scale,
     plan,
+    reads_metrics,
 )
 from kcontrol.controllers.horizontalpodautoscaler.replicas import TOLERANCE, Tolerances
 from kcontrol.figures import HPA_PASS_S, HPA_PASSES
@@ -49,10 +51,12 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         _targets(c).put(key, None)
         return None
     now, past = c.env.clock.monotonic(), pasts.setdefault(key, Past())
-    if now < due.setdefault(key, now):  # our own status write: the metrics are not newer than a moment ago
+    is_due = now >= due.setdefault(key, now) or past.generation != hpa['metadata'].get('generation')
+    if not is_due:  # our own status write: the metrics are not newer than a moment ago
         return Result(due[key] - now)
     if now > due[key] + PERIOD_S:
         past.renew(c.now())
+    past.generation = hpa['metadata'].get('generation')
     due[key] = now  # a pass that fails is tried again after the back-off
     result = await _look(c, hpa, past, now)
     due[key] = now + PERIOD_S
@@ -76,13 +80,13 @@ async def _look(c: Ctx, hpa: Obj, past: Past, now: float) -> Result:
     metrics = hpa['spec'].get('metrics') or [DEFAULT_METRIC]
     low, high = hpa['spec'].get('minReplicas', 1), hpa['spec']['maxReplicas']
     answers: list[Answer] = []
-    if low <= target.replicas <= high:
+    if reads_metrics(hpa, target.replicas, c.gates):
         answers = _selector_faults(c, hpa, target) or [
             await answer(c.client, metric, target, _tolerances(hpa), found) for metric in metrics
         ]
     for failed in (a for a in answers if a.error):
         c.event(hpa, 'Warning', failed.reason, failed.error)
-    step = plan(hpa, target.replicas, answers, past, c.now())
+    step = plan(hpa, target.replicas, answers, past, c.now(), gates=c.gates)
     if step.error:
         c.event(hpa, 'Warning', 'FailedComputeMetricsReplicas', step.error)
     status = step.status
@@ -124,7 +128,7 @@ def _target(c: Ctx, hpa: Obj, scale: Obj) -> Target:
     text = str(status_of(scale).get('selector') or '')
     mine = selected(c, PODS, namespace_of(hpa), parse_label_selector(text)) if text else []
     replicas = int(spec_of(scale).get('replicas') or 0)
-    return Target(namespace_of(hpa), replicas, int(status_of(scale).get('replicas') or 0), text, mine)
+    return Target(namespace_of(hpa), replicas, int(status_of(scale).get('replicas') or 0), text, mine, c.gates)
 
 
 def _tolerances(hpa: Obj) -> Tolerances:
@@ -138,6 +142,8 @@ async def _rescale(c: Ctx, hpa: Obj, resource: Resource, scale: Obj, decided: tu
     step, past = decided
     before = int(spec_of(scale).get('replicas') or 0)
     text = f'New size: {step.replicas}; reason: {step.why}'
+    if not step.replicas:  # first, because a target at zero without this condition would never be scaled up again
+        await c.patch_status(HORIZONTALPODAUTOSCALERS, hpa, during_rescale(step, c.now(), c.gates), conditional=False)
     try:
         # Not bound to the version that was read: the target's controller writes its status all the time.
         meta = {k: v for k, v in scale['metadata'].items() if k != 'resourceVersion'}
@@ -151,4 +157,4 @@ async def _rescale(c: Ctx, hpa: Obj, resource: Resource, scale: Obj, decided: tu
         raise
     past.scaled(before, step.replicas, c.now(), hpa['spec'].get('behavior') or {})
     c.event(hpa, 'Normal', 'SuccessfulRescale', text)
-    return after_rescale(step, c.now())
+    return after_rescale(step, c.now(), c.gates)

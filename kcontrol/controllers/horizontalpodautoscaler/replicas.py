@@ -12,9 +12,10 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import quantity
-from kcore.meta.objects import Obj, deleting, get_condition, is_pod_ready, name_of, spec_of, status_of
-from kcore.meta.podresources import long_running
+from kcore.meta.objects import Obj, deleting, get_condition, get_path, is_pod_ready, name_of, spec_of, status_of
+from kcore.meta.podresources import exactly, long_running, pod_total
 from kcore.meta.times import parse_time
 
 CPU_INITIALIZATION_S = 300.0
@@ -94,12 +95,18 @@ def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
     return condition.get('status') == 'False' and start + timedelta(seconds=READINESS_DELAY_S) > changed
 
 
-def requests_of(pod: Obj, resource: str, container: str = '') -> int:
+def requests_of(pod: Obj, resource: str, container: str = '', gates: Gates = DEFAULT) -> int:
     """What the pod, or one container, asks for. Raises NoMetric when a container asks for nothing."""
+    own = not container and get_path(pod, 'spec.resources.requests')
+    if own and gates.is_open('autoscalers use the requests of the pod'):
+        if (whole := pod_total(spec_of(pod), 'requests', exactly).get(resource)) is None:
+            raise NoMetric(f'missing pod-level request for {resource} in Pod {name_of(pod)}')
+        return math.ceil(whole * 1000)
+    counted = [c for c in long_running(spec_of(pod)) if container in ('', c.get('name'))]
+    if container and not counted and gates.is_open('autoscalers report a missing container'):
+        raise NoMetric(f'container {container} not found in Pod {name_of(pod)}')
     total = 0
-    for c in long_running(spec_of(pod)):
-        if container and c.get('name') != container:
-            continue
+    for c in counted:
         amount = ((c.get('resources') or {}).get('requests') or {}).get(resource)
         if amount is None:
             raise NoMetric(f'missing request for {resource} in container {c.get("name")} of Pod {name_of(pod)}')

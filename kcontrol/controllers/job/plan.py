@@ -24,6 +24,7 @@ from kcontrol.controllers.job.perindex import (
     waiting,
 )
 from kcontrol.controllers.job.policy import action_of, success_rule
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import (
     Obj,
     condition_is,
@@ -160,7 +161,7 @@ def _goal(job: Obj) -> int:
     return int(job['spec'].get('completions') or 0)
 
 
-def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime] = ()) -> Plan:
+def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime] = (), gates: Gates = DEFAULT) -> Plan:
     """Plan one pass over a Job.
 
     `pods` are all that it controls, and `lost` the failure times of deleted pods since the last success.
@@ -182,6 +183,8 @@ def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime
     if success is not None:
         return _end(status, counted, active, ending, ('SuccessCriteriaMet', 'Complete', success, now))
     if job['spec'].get('suspend'):
+        if gates.is_open('MutableSchedulingDirectivesForSuspendedJobs') and not condition_is(job, 'Suspended'):
+            status.pop('startTime', None)
         return _suspend(job, status, counted, active, now)
     return _carry_on(job, status, counted, (active, ending, pods), now, lost=lost)
 

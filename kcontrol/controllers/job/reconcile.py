@@ -60,7 +60,7 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     candidates = [*c.owned(PODS, job), *c.orphans(PODS, namespace_of(job))]
     pods = await carry_out(c, plan_claim(job, candidates), job, JOBS, PODS, finalizer=FINALIZER)
     c.pace(key, len(candidates), weight=2)
-    step = plan(job, pods, c.now(), _lost(c, key, job, pods))
+    step = plan(job, pods, c.now(), _lost(c, key, job, pods), c.gates)
     recheck_s = step.recheck_s if finished(job) is None else _ttl_left_s(c, job)
     if finished(job) is not None and recheck_s is not None and recheck_s <= 0:
         return await _expire(c, job)

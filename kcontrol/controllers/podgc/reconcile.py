@@ -10,10 +10,10 @@ from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.podgc.plan import Doomed, is_out_of_service, node_of, plan
 from kcontrol.figures import FORCED_DELETIONS, FORCED_ERRORS
+from kcontrol.pods import with_disruption
 from kcore import routine
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, name_of, namespace_of, status_of
-from kcore.meta.times import format_time
 
 log = structlog.get_logger('kcontrol.podgc')
 
@@ -81,12 +81,8 @@ async def _remove(c: Ctx, doomed: Doomed) -> None:
 
 def _failed(c: Ctx, doomed: Doomed) -> Obj:
     """The Failed status that the pod gets before its deletion, for its owner to see."""
-    status = {**status_of(doomed.pod), 'phase': 'Failed'}
-    if not doomed.disrupted:
-        return status
-    target = {
-        'type': 'DisruptionTarget', 'status': 'True', 'lastTransitionTime': format_time(c.now()),
-        'reason': 'DeletionByPodGC', 'message': doomed.why,
-    }  # fmt: skip
-    held = [x for x in status.get('conditions') or () if x.get('type') != 'DisruptionTarget']
-    return status | {'conditions': [*held, target]}
+    pod = doomed.pod
+    status = {**status_of(pod), 'phase': 'Failed', 'observedGeneration': pod['metadata'].get('generation')}
+    if doomed.disrupted:
+        status['conditions'] = with_disruption(pod, c.now(), 'True', reason='DeletionByPodGC', message=doomed.why)
+    return status

@@ -192,7 +192,9 @@ def next_available_s(owner: Obj, pods: Iterable[Obj], now: datetime) -> float | 
     return min(waits, default=None)
 
 
-def plan_status(owner: Obj, pods: Iterable[Obj], failure: tuple[str, str] | None, now: datetime) -> Obj:
+def plan_status(
+    owner: Obj, pods: Sequence[Obj], failure: tuple[str, str] | None, now: datetime, *, counts_terminating: bool = False
+) -> Obj:
     """The owner's complete new status. `failure` is the reason and message if the pass went wrong."""
     spec, active = spec_of(owner), [p for p in pods if is_active(p)]
     template_labels = ((spec.get('template') or {}).get('metadata') or {}).get('labels') or {}
@@ -210,8 +212,10 @@ def plan_status(owner: Obj, pods: Iterable[Obj], failure: tuple[str, str] | None
         same = held is not None and held.get('status') == 'True' and held.get('reason') == failure[0]
         conditions.append(held if same and held is not None else _failed(failure, now))
     # A zero count is left out, as upstream's encoding does; `replicas` is always there.
-    status = {k: v for k, v in old.items() if k not in counts and k != 'conditions'}
+    status = {k: v for k, v in old.items() if k not in (*counts, 'conditions', 'terminatingReplicas')}
     status |= {k: v for k, v in counts.items() if v or k == 'replicas'}
+    if counts_terminating:
+        status['terminatingReplicas'] = sum(deleting(p) and not is_pod_finished(p) for p in pods)
     status['observedGeneration'] = owner['metadata'].get('generation', 0)
     if conditions:
         status['conditions'] = conditions

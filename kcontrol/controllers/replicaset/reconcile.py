@@ -43,7 +43,8 @@ async def reconcile_replicas(c: Ctx, key: str, resource: Resource) -> Result | N
         failed = e
     # Counted from what was there before the writes: their events bring the next pass.
     failure = (failed.reason, str(failed)) if failed is not None else None
-    await c.patch_status(resource, rs, plan_status(rs, pods, failure, c.now()))
+    counts_terminating = resource == REPLICASETS and c.gates.is_open('DeploymentReplicaSetTerminatingReplicas')
+    await c.patch_status(resource, rs, plan_status(rs, pods, failure, c.now(), counts_terminating=counts_terminating))
     if failed is not None:
         raise failed.cause
     return Result(plan.recheck_s) if plan.recheck_s is not None else None

@@ -1,8 +1,8 @@
 """One pass over a StatefulSet: what to create, what to delete, and the status. Pure.
 
 Ordered: the lowest ordinal that is not there, or not available, stops everything above it; scaling down goes from the
-highest ordinal, and not while anything else is unhealthy. Parallel: all at once. Updates always go one pod at a time
-from the highest ordinal down to the partition.
+highest ordinal, and not while anything else is unhealthy. Parallel: all at once. Updates go from the highest ordinal
+down to the partition, as many pods at a time as `maxUnavailable` allows.
 Source: pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet).
 """
 
@@ -14,7 +14,9 @@ from datetime import datetime
 
 from kcontrol.controllers.replicaset.plan import available_in_s, next_available_s
 from kcontrol.controllers.statefulset.identity import ordinal_of, revision_of, start_of, wanted
-from kcore.meta.objects import Obj, deleting, is_pod_finished, is_pod_ready, status_of
+from kcontrol.numbers import resolve
+from kcore.features.gates import DEFAULT, Gates
+from kcore.meta.objects import Obj, deleting, get_path, is_pod_finished, is_pod_ready, status_of
 
 CREATE_MAX = 500
 """Pods created in one pass."""
@@ -42,10 +44,15 @@ class View:
     update: str
     pods: dict[int, Obj]
     now: datetime
+    gates: Gates = DEFAULT
 
     @property
     def ordered(self) -> bool:
         return str(self.owner['spec'].get('podManagementPolicy')) != 'Parallel'
+
+    @property
+    def rolling(self) -> bool:
+        return get_path(self.owner, 'spec.updateStrategy.type') in (None, 'RollingUpdate')
 
     @property
     def condemned(self) -> list[int]:
@@ -65,10 +72,12 @@ class View:
         return not is_pod_finished(pod) and available_in_s(pod, min_ready_s, self.now) == 0
 
 
-def view_of(owner: Obj, current: str, update: str, pods: Sequence[Obj], now: datetime) -> View:
+def view_of(
+    owner: Obj, current: str, update: str, pods: Sequence[Obj], now: datetime, *, gates: Gates = DEFAULT
+) -> View:
     """Build the view of a StatefulSet. Pods whose names are not the set's are left out."""
     by_ordinal = {o: pod for pod in pods if (o := ordinal_of(owner, pod)) is not None}
-    return View(owner, current, update, by_ordinal, now)
+    return View(owner, current, update, by_ordinal, now, gates)
 
 
 def first_updated(owner: Obj) -> int:
@@ -99,16 +108,15 @@ def plan(view: View) -> Plan:
         delete += down
         if view.ordered and view.condemned:
             return Plan(tuple(create), tuple(delete))
-    if not create and not delete:
-        delete += _update(view)
+    if not create and not delete and view.rolling:
+        delete += _update_several(view) if view.gates.is_open('MaxUnavailableStatefulSet') else _update_one(view)
     return Plan(tuple(create), tuple(delete))
 
 
 def _from_current(view: View, ordinal: int) -> bool:
-    strategy = view.owner['spec'].get('updateStrategy') or {}
-    if strategy.get('type', 'RollingUpdate') != 'RollingUpdate':
+    if not view.rolling:
         return False
-    if strategy.get('rollingUpdate') is None:
+    if get_path(view.owner, 'spec.updateStrategy.rollingUpdate') is None:
         replicas = int(status_of(view.owner).get('currentReplicas') or 0)
         return ordinal < start_of(view.owner) + replicas
     return ordinal < first_updated(view.owner)
@@ -122,18 +130,16 @@ def _scale_down(view: View) -> list[Obj] | None:
     if not view.ordered:
         return [view.pods[o] for o in condemned if not deleting(view.pods[o])]
     highest = view.pods[condemned[0]]
-    unhealthy = [o for o in sorted(view.pods) if not view.healthy(view.pods[o])]
+    fine = view.available if view.gates.is_open('StatefulSets wait for available pods to scale down') else view.healthy
+    unhealthy = [o for o in sorted(view.pods) if not fine(view.pods[o])]
     # The one that holds everything up may itself be the one to go.
     if deleting(highest) or (not view.available(highest) and unhealthy and unhealthy[0] != condemned[0]):
         return []
     return [highest]
 
 
-def _update(view: View) -> list[Obj]:
+def _update_one(view: View) -> list[Obj]:
     """The old pod to delete for a rolling update: at most one, once all above it are new and available."""
-    strategy = view.owner['spec'].get('updateStrategy') or {}
-    if strategy.get('type', 'RollingUpdate') != 'RollingUpdate':
-        return []
     for ordinal in reversed(wanted(view.owner)):
         pod = view.pods.get(ordinal)
         if ordinal < first_updated(view.owner) or pod is None:
@@ -143,6 +149,20 @@ def _update(view: View) -> list[Obj]:
         if not view.available(pod):
             return []
     return []
+
+
+def _update_several(view: View) -> list[Obj]:
+    """The old pods to delete for a rolling update, once every ordinal has a pod.
+
+    Those that are unavailable anyway go at once. Of the others, the highest go as far as `maxUnavailable` allows.
+    """
+    ordinals, first = wanted(view.owner), first_updated(view.owner)
+    most = get_path(view.owner, 'spec.updateStrategy.rollingUpdate.maxUnavailable')
+    spare = max(1, resolve(most, len(ordinals), up=False)) - sum(not view.available(view.pods[o]) for o in ordinals)
+    reached = (view.pods[o] for o in reversed(ordinals) if o >= first)
+    old = [pod for pod in reached if revision_of(pod) != view.update and not deleting(pod)]
+    serving = [pod for pod in old if view.available(pod)]
+    return [pod for pod in old if not view.available(pod)] + serving[: max(0, spare)]
 
 
 def recheck_s(view: View) -> float | None:
@@ -162,10 +182,8 @@ def plan_status(view: View) -> Obj:
         'updatedReplicas': sum(revision_of(p) == view.update for p in living),
     }
     current = view.current
-    rolling = (view.owner['spec'].get('updateStrategy') or {}).get('type', 'RollingUpdate') == 'RollingUpdate'
-    if rolling and counts['updatedReplicas'] == counts['replicas'] == counts['readyReplicas'] == len(
-        wanted(view.owner)
-    ):
+    complete = counts['updatedReplicas'] == counts['replicas'] == counts['readyReplicas'] == len(wanted(view.owner))
+    if complete and (view.rolling or view.gates.is_open('OnDelete completes the update of a StatefulSet')):
         current, counts['currentReplicas'] = view.update, counts['updatedReplicas']
     old = {k: v for k, v in status_of(view.owner).items() if k not in counts}
     old.setdefault('collisionCount', 0)

@@ -68,20 +68,20 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     pods = await carry_out(c, plan_claim(owner, candidates), owner, STATEFULSETS, PODS)
     current = str(status_of(owner).get('currentRevision') or '')
     current = current if current in by_name else name_of(newest)
-    view = view_of(owner, current, name_of(newest), pods, c.now())
+    view = view_of(owner, current, name_of(newest), pods, c.now(), gates=c.gates)
     step = plan(view)
     if owner['spec'].get('podManagementPolicy') == 'Parallel':  # otherwise each pod needs a pass of its own
         c.pace(key, len(candidates), weight=2)
     failed: Failed | None = None
     try:
         await _tend(c, view)
-        await delete_pods(c, owner, step.delete, _words(owner))
+        await delete_pods(c, owner, step.delete, _words(c, owner))
         made = [
             pod_for(owner, by_name[current] if one.current else newest, one.ordinal)
             for one in step.create
             if await _create_claims(c, owner, one.ordinal)
         ]
-        await create_pods(c, owner, made, _words(owner))
+        await create_pods(c, owner, made, _words(c, owner))
     except Failed as e:
         failed = e
     await c.patch_status(STATEFULSETS, owner, plan_status(view))
@@ -94,26 +94,32 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     return Result(wait) if wait is not None else None
 
 
-def _words(owner: Obj) -> Words:
+def _verb(c: Ctx, verb: str) -> str:
+    """The first word of an event's message."""
+    return verb.capitalize() if c.gates.is_open('events of StatefulSets begin with a capital') else verb
+
+
+def _words(c: Ctx, owner: Obj) -> Words:
+    create, delete = _verb(c, 'create'), _verb(c, 'delete')
     done, wrong = (
         f'in StatefulSet {name_of(owner)} successful',
         f'in StatefulSet {name_of(owner)} failed error: {{error}}',
     )
     return Words(
-        f'create Pod {{name}} {done}', f'create Pod {{name}} {wrong}', f'delete Pod {{name}} {done}',
-        f'delete Pod {{name}} {wrong}', expects_namesakes=True,
+        f'{create} Pod {{name}} {done}', f'{create} Pod {{name}} {wrong}', f'{delete} Pod {{name}} {done}',
+        f'{delete} Pod {{name}} {wrong}', expects_namesakes=True,
     )  # fmt: skip
 
 
 async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
     """Create an ordinal's claims. Returns False while an old claim of it is being deleted. Raises Failed."""
-    pod = f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
+    create, pod = _verb(c, 'create'), f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
     for claim in claims_for(owner, ordinal):
         if (held := c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))) is not None:
             if is_doomed(owner, held):
                 return False
             if deleting(held):
-                text = f'create {pod} failed error: pvc {name_of(held)} is being deleted'
+                text = f'{create} {pod} failed error: pvc {name_of(held)} is being deleted'
                 c.event(owner, 'Warning', 'FailedCreate', text)
                 return False
             continue
@@ -125,12 +131,12 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
             continue
         except ApiError as e:
             for text in (
-                f'create Claim {name_of(claim)} for {pod} failed error: {e}',
-                f'create {pod} failed error: failed to create PVC {name_of(claim)}: {e}',
+                f'{create} Claim {name_of(claim)} for {pod} failed error: {e}',
+                f'{create} {pod} failed error: failed to create PVC {name_of(claim)}: {e}',
             ):
                 c.event(owner, 'Warning', 'FailedCreate', text)
             raise Failed('FailedCreate', e) from e
-        c.event(owner, 'Normal', 'SuccessfulCreate', f'create Claim {name_of(claim)} {pod} success')
+        c.event(owner, 'Normal', 'SuccessfulCreate', f'{create} Claim {name_of(claim)} {pod} success')
     return True
 
 
@@ -149,7 +155,7 @@ async def _tend(c: Ctx, view: View) -> None:
         if labels_of(pod).get(POD_NAME) != name_of(pod):
             changed = bool(await c.patch(PODS, pod, {'metadata': {'labels': identity_labels(owner, ordinal)}}))
         if changed:
-            text = f'update Pod {name_of(pod)} in StatefulSet {name_of(owner)} successful'
+            text = f'{_verb(c, "update")} Pod {name_of(pod)} in StatefulSet {name_of(owner)} successful'
             c.event(owner, 'Normal', 'SuccessfulUpdate', text)
 
 

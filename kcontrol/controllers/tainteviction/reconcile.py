@@ -10,9 +10,10 @@ from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.nodelifecycle.reconcile import by_node
 from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, first_seen, no_execute
 from kcontrol.figures import EVICTED_PODS, EVICTION_LATENESS_S
+from kcontrol.pods import with_disruption
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, namespace_of, spec_of, status_of
-from kcore.meta.times import format_micro, format_time, parse_time
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, namespace_of, spec_of
+from kcore.meta.times import format_micro, parse_time
 
 MESSAGE = 'Taint manager: deleting due to NoExecute taint'
 
@@ -78,14 +79,10 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         planned.add(key)
         return Result(wait)
     _report(c, pod, 'Marking for deletion')
-    target = {
-        'type': 'DisruptionTarget', 'status': 'True', 'lastTransitionTime': format_time(c.now()),
-        'reason': 'DeletionByTaintManager', 'message': MESSAGE,
-    }  # fmt: skip
 
     def marked(now: Obj) -> Obj:
-        held = [x for x in status_of(now).get('conditions') or () if x.get('type') != 'DisruptionTarget']
-        return {'status': {'conditions': [*held, target]}}
+        conditions = with_disruption(now, c.now(), 'True', reason='DeletionByTaintManager', message=MESSAGE)
+        return {'status': {'conditions': conditions}}
 
     try:
         await change(c.client, PODS, pod, marked, subresource='status')

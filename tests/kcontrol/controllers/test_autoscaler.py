@@ -14,6 +14,7 @@ from kcontrol.controllers.horizontalpodautoscaler import limits, metrics
 from kcontrol.controllers.horizontalpodautoscaler import replicas as calc
 from kcontrol.controllers.horizontalpodautoscaler.plan import Answer, plan
 from kcontrol.kinds import HORIZONTALPODAUTOSCALERS
+from kcore.features.gates import gates_of
 from kcore.meta.gvk import DEPLOYMENTS, PODS, SERVICES
 from kcore.meta.objects import condition_is, name_of
 from kcore.meta.times import format_time
@@ -235,3 +236,21 @@ async def test_load_scales_a_deployment_up(admin, agent, controllers, until, mon
     assert h['status']['currentMetrics'][0]['resource']['current'] == {
         'averageUtilization': 150, 'averageValue': '150m'
     }  # fmt: skip
+
+
+def test_requests_come_from_the_pod_from_1_34_on_and_a_missing_container_is_an_error_from_1_35_on():
+    whole = pod('a')
+    whole['spec'] |= {'resources': {'requests': {'cpu': '1'}}, 'overhead': {'cpu': '5m'}}
+    assert [calc.requests_of(whole, 'cpu', '', gates_of(release)) for release in ('1.33', '1.34')] == [100, 1005]
+    assert calc.requests_of(whole, 'cpu', 'c') == 100
+    with pytest.raises(calc.NoMetric, match='missing pod-level request for memory in Pod a'):
+        calc.requests_of(whole, 'memory')
+    assert calc.requests_of(whole, 'cpu', 'other', gates_of('1.34')) == 0
+    with pytest.raises(calc.NoMetric, match='container other not found in Pod a'):
+        calc.requests_of(whole, 'cpu', 'other', gates_of('1.35'))
+
+
+def test_memory_is_shown_in_binary_units_from_1_34_on():
+    used = calc.Proposal(1, 3 * 2**20 * 1000)
+    shown = [metrics._current('Resource', {'name': 'memory'}, used, gates_of(release)) for release in ('1.33', '1.34')]
+    assert [one['resource']['current']['averageValue'] for one in shown] == ['3145728', '3Mi']

@@ -15,6 +15,7 @@ from kcontrol.controllers.job import plan as jobs
 from kcontrol.controllers.job.indexes import INDEX, parse, show
 from kcontrol.controllers.job.policy import action_of, success_rule
 from kcontrol.controllers.job.reconcile import JOBS, new_pod
+from kcore.features.gates import gates_of
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import condition_is, is_pod_finished
 
@@ -214,7 +215,8 @@ def test_restarts_of_any_container_use_up_the_backoff_limit(field, now):
 
 
 def test_a_suspended_job_stops_its_pods_without_counting_them(now):
-    step = jobs.plan({**job(suspend=True), 'status': {'startTime': 'x'}}, [pod('r', 'Running')], now)
+    suspended = {**job(suspend=True), 'status': {'startTime': 'x'}}
+    step = jobs.plan(suspended, [pod('r', 'Running')], now, gates=gates_of('1.35'))
     assert len(step.delete) == 1
     assert step.status['startTime'] == 'x'
     assert 'failed' not in step.status
