@@ -225,7 +225,7 @@ async def test_a_pod_gets_a_qos_class(api):
     assert made.json['status']['qosClass'] == 'Guaranteed'
 
 
-@conformance('Services should provide secure master service')
+@conformance('API Server should provide secure master service')
 async def test_the_kubernetes_service_has_port_443(api):
     assert (await api.get('/api/v1/namespaces/default/services/kubernetes')).json['spec']['ports'][0]['port'] == 443
 

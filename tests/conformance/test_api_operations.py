@@ -24,6 +24,46 @@ async def test_a_config_map_supports_every_verb(api):
     await life(api, 'v1', 'configmaps', {'data': {'a': 'b'}})
 
 
+@conformance('ConfigMap should update ConfigMap successfully')
+async def test_an_update_replaces_the_data_of_a_config_map(api):
+    path, meta = '/api/v1/namespaces/default/configmaps', {'name': 'configmap-test'}
+    data = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}
+    assert (await api.post(path, {'metadata': meta, 'data': data})).status == 201
+    assert (await api.put(f'{path}/configmap-test', {'metadata': meta, 'data': {'data': 'value'}})).status == 200
+    assert (await api.get(f'{path}/configmap-test')).json['data'] == {'data': 'value'}
+
+
+@conformance('ServiceCIDR and IPAddress API should support ServiceCIDR API operations')
+async def test_the_default_service_range_is_read_listed_and_watched(api):
+    path = '/apis/networking.k8s.io/v1/servicecidrs'
+    own, status = (await api.get(f'{path}/kubernetes')).json, (await api.get(f'{path}/kubernetes/status')).json
+    assert (status['apiVersion'], status['kind']) == ('networking.k8s.io/v1', 'ServiceCIDR')
+    assert status['metadata']['uid'] == own['metadata']['uid']
+    assert (await api.get(path)).json['items']
+    async with api.watch(f'{path}?watch=true') as event:
+        assert (await event())['object']['metadata']['name'] == 'kubernetes'
+
+
+@conformance('ServiceCIDR and IPAddress API should support IPAddress API operations')
+async def test_ip_addresses_of_both_families_support_every_verb(api):
+    path, one = '/apis/networking.k8s.io/v1/ipaddresses', '255.255.255.255'
+    spec = {'parentRef': {'group': 'mygroup', 'resource': 'myresources', 'namespace': 'foo', 'name': 'bar'}}
+    for name, kind in (('fe80::42:1dff:fe84:f9e2', 'link-local'), (one, 'broadcast')):
+        made = await api.post(path, {'metadata': {'name': name, 'labels': {'type': kind}}, 'spec': spec})
+        assert made.status == 201, made.text
+    patched = (await api.patch(f'{path}/{one}', {'metadata': {'annotations': {'patched': 'true'}}})).json
+    assert int(patched['metadata']['resourceVersion']) > int(made.json['metadata']['resourceVersion'])
+    patched['metadata']['annotations']['updated'] = 'true'
+    assert (await api.put(f'{path}/{one}', patched)).status == 200
+    assert (await api.get(f'{path}/{one}')).json['metadata']['annotations'] == {'patched': 'true', 'updated': 'true'}
+    assert len((await api.get(f'{path}?labelSelector=type%3Dbroadcast')).json['items']) == 1
+    async with api.watch(f'{path}?watch=true&labelSelector=type%3Dbroadcast') as event:
+        assert (await event())['object']['metadata']['name'] == one
+    assert (await api.delete(f'{path}/{one}')).status == 200
+    assert (await api.delete(f'{path}?labelSelector=type%3Dlink-local')).status == 200
+    assert (await api.get(f'{path}?labelSelector=type')).json['items'] == []
+
+
 @conformance('Secrets should patch a secret')
 async def test_a_secret_supports_every_verb(api):
     await life(api, 'v1', 'secrets', {'stringData': {'a': hushed('b')}})
@@ -224,7 +264,7 @@ async def test_the_status_of_a_service_can_be_written(api):
     await through_status(api, f'{path}/s', {'loadBalancer': {'ingress': [{'ip': '203.0.113.1'}]}})
 
 
-@conformance('Services should test the lifecycle of an Endpoint')
+@conformance('Endpoints should test the lifecycle of an Endpoint')
 async def test_endpoints_support_every_verb(api):
     subsets = [{'addresses': [{'ip': '10.0.0.1'}], 'ports': [{'port': 80}]}]
     await life(api, 'v1', 'endpoints', {'subsets': subsets})

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcore.meta.gvk import STORAGEVERSIONMIGRATIONS
 from kcore.meta.objects import Obj
+from tests.conformance.crud import crud
 from tests.conformance.verbs import life, through_status
 
 conformance = pytest.mark.conformance
@@ -83,3 +85,14 @@ async def test_a_pod_may_carry_an_inline_csi_volume(api):
     await life(api, 'v1', 'pods', pod)
     made = await api.post('/api/v1/namespaces/default/pods', {'metadata': {'name': 'p'}, **pod})
     assert volume in made.json['spec']['volumes']
+
+
+@conformance('StorageVersionMigration CRUD Tests storagemigration.k8s.io/v1 StorageVersionMigration')
+async def test_a_storage_version_migration_supports_every_verb(api):
+    """The steps are upstream's. Its inputs were not at hand."""
+    initial = {'spec': {'resource': {'group': 'example.com', 'resource': 'sites'}}}
+    status = {'status': {'resourceVersion': '7'}}
+    await crud(
+        api, STORAGEVERSIONMIGRATIONS, initial, {'metadata': {'annotations': {'updated': 'true'}}},
+        status=status, status_patches={'merge-patch': status, 'apply-patch': status},
+    )  # fmt: skip

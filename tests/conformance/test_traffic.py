@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 import pytest
 
 from kclient.errors import ApiError
-from kcore.meta.gvk import DEPLOYMENTS, NODES, PODS, SERVICES
+from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, NODES, PODS, SERVICES
 from kcore.meta.objects import Obj
 from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, says
 from tests.conformance.scenarios import Ends, Scenarios
@@ -138,6 +138,43 @@ async def a_node_port(world: World, name: str) -> None:
     await reaches(by, name, 80, *pods)
     await reaches(by, made['spec']['clusterIP'], 80, *pods)
     await reaches(by, await node_address(world), made['spec']['ports'][0]['nodePort'], *pods)
+
+
+async def sliced_by_hand(world: World, name: str, *ends: tuple[str, int]) -> str:
+    """Make a Service with the ports 80 and 81, and a slice with one address and port for each. Returns its address."""
+    ports = [{'name': f'port{port}', 'port': port} for port in (80, 81)]
+    made = await world.make(SERVICES, name, spec={'ports': ports})
+    labels = {'kubernetes.io/service-name': name, 'endpointslice.kubernetes.io/managed-by': 'e2e-test'}
+    for port, (address, target) in zip(ports, ends, strict=True):
+        piece = {
+            'metadata': {'generateName': 'e2e-custom-slice', 'namespace': world.namespace, 'labels': labels},
+            'addressType': 'IPv4', 'endpoints': [{'addresses': [address], 'conditions': {'ready': True}}],
+            'ports': [{'name': port['name'], 'port': target, 'protocol': 'TCP'}],
+        }  # fmt: skip
+        await world.client.create(ENDPOINTSLICES, piece)
+    return str(made['spec']['clusterIP'])
+
+
+@scenario('EndpointSlice should support a Service with multiple ports specified in multiple EndpointSlices')
+async def a_slice_for_each_port(world: World, name: str) -> None:
+    containers = [
+        {'name': f'c{port}', 'image': 'agnhost', 'args': ['netexec', f'--http-port={port}', '--udp-port=-1']}
+        for port in (8090, 9090)
+    ]
+    await world.make(PODS, name, spec={'terminationGracePeriodSeconds': 1, 'containers': containers})
+    address = (await world.until(name, lambda pod: condition(pod, 'Ready') == 'True'))['status']['podIP']
+    cluster_ip = await sliced_by_hand(world, name, (address, 8090), (address, 9090))
+    [by] = await serve(world, f'{name}-client')
+    for port in (80, 81):
+        await reaches(by, cluster_ip, port, name)
+
+
+@scenario('EndpointSlice should support a Service with multiple endpoint IPs specified in multiple EndpointSlices')
+async def a_slice_for_each_pod(world: World, name: str) -> None:
+    by, first, second = await serve(world, name, 3)
+    cluster_ip = await sliced_by_hand(world, name, (first, HTTP), (second, HTTP))
+    await reaches(by, cluster_ip, 80, f'{name}-1')
+    await reaches(by, cluster_ip, 81, f'{name}-2')
 
 
 @scenario('Services should serve endpoints on same port and different protocols')

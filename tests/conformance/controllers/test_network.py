@@ -24,7 +24,7 @@ def slices_of(admin):
     return ask
 
 
-@conformance('EndpointSlice should have Endpoints and EndpointSlices pointing to API Server')
+@conformance('API Server should have Endpoints and EndpointSlices pointing to API Server')
 async def test_endpoints_and_slices_point_to_the_api_server(admin, until, exists, slices_of):
     async def published():
         found = await exists(admin, ENDPOINTS, 'kubernetes', 'default')

@@ -106,7 +106,8 @@ async def test_each_service_of_a_pod_gets_endpoints_and_slices(admin, agent, con
 
 
 @conformance(
-    '[sig-network] EndpointSlice should create and delete Endpoints and EndpointSlices for a Service with a selector specified [Conformance]'
+    'EndpointSlice should create and delete EndpointSlices for a Service with a selector that matches no pods',
+    'EndpointsController should create and delete Endpoints for a Service with a selector that matches no pods',
 )
 async def test_a_service_without_pods_has_endpoints_and_a_slice_until_it_is_deleted(admin, controllers, until, exists):
     await controllers(*BOTH, 'gc')
@@ -118,13 +119,36 @@ async def test_a_service_without_pods_has_endpoints_and_a_slice_until_it_is_dele
         return bool(slices) == (held is not None) == wanted
 
     await until(lambda: there(True))
+    assert not (await admin.get(ENDPOINTS, 'lonely', 'default')).get('subsets')
+    [empty] = await admin.list(ENDPOINTSLICES, 'default', label_selector=f'{OF_SERVICE}=lonely')
+    assert not empty.get('endpoints')
+    assert labels_of(empty)['endpointslice.kubernetes.io/managed-by'] == 'endpointslice-controller.k8s.io'
     await admin.delete(SERVICES, 'lonely', 'default')
     await until(lambda: there(False))
 
 
-@conformance(
-    '[sig-network] EndpointSlice should have Endpoints and EndpointSlices pointing to API Server [Conformance]'
-)
+@conformance('EndpointsController should create Endpoints for Pods matching a Service')
+async def test_endpoints_have_a_subset_for_each_number_of_a_named_port(admin, agent, controllers, until, reachable):
+    await controllers(*BOTH)
+    first = listening('pod1', 'shared', **{'example-name': 3000})
+    first['metadata']['labels']['pod1'] = 'on'
+    await admin.create(PODS, first)
+    await admin.create(PODS, listening('pod2', 'shared', **{'example-name': 3001, 'other-port': 3002}))
+    for name, selector, target, wanted in (
+        ('example-int-port', {'pod1': 'on'}, 3000, [('pod1', 3000)]),
+        ('example-named-port', {'app': 'shared'}, 'example-name', [('pod1', 3000), ('pod2', 3001)]),
+    ):
+        await admin.create(SERVICES, service(name, {'http': target}, selector=selector, publishNotReadyAddresses=True))
+        await until(reachable(name, *wanted))
+        subsets = (await admin.get(ENDPOINTS, name, 'default'))['subsets']
+        assert len(subsets) == len(wanted)
+        for subset in subsets:
+            [address], [port] = subset['addresses'], subset['ports']
+            pod = await admin.get(PODS, address['targetRef']['name'], 'default')
+            assert (address['ip'], port['name'], port['protocol']) == (pod['status']['podIP'], 'http', 'TCP')
+
+
+@conformance('[sig-network] API Server should have Endpoints and EndpointSlices pointing to API Server [Conformance]')
 async def test_the_kubernetes_service_has_endpoints_and_a_slice(admin):
     at = admin.config.servers[0].removeprefix('http://')
     held = await admin.get(ENDPOINTS, 'kubernetes', 'default')
