@@ -37,6 +37,8 @@ USERS: Mapping[str, tuple[Allow, ...]] = {
         _allow(frozenset({'patch', 'update'}), '', 'pods/status'),
         _allow(frozenset({'delete'}), '', 'pods'),
         _allow(frozenset({'patch', 'update'}), '', 'persistentvolumes', 'persistentvolumeclaims'),
+        _allow(WRITE, 'resource.k8s.io', 'resourceclaims'),
+        _allow(frozenset({'patch', 'update'}), 'resource.k8s.io', 'resourceclaims/status', 'resourceclaims/binding'),
         _allow(WRITE, '', 'events'),
         _allow(WRITE, 'events.k8s.io', 'events'),
         _allow(WRITE, 'coordination.k8s.io', 'leases'),

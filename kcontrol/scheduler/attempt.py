@@ -34,6 +34,8 @@ class Attempt:
         self.pod, self.profile, self.cache, self.table = pod, profile, cache, cache.table
         self.obstacle = ''
         """Why no node fits, if that does not depend on the node."""
+        self.error = ''
+        """The error of a filter on a node that was checked."""
         self.filters: dict[str, Filter] = {}
         for name, plugin in profile.filters.items():
             made = plugin.filter(pod, cache) if plugin.filter else None
@@ -145,6 +147,8 @@ class Attempt:
             else:
                 rejection = next((r for r, nodes in one.rejected.items() if nodes >> node.slot & 1), None)
             if rejection is not None:
+                if rejection.error:
+                    self.error = self.error or f'running "{name}" filter plugin: {rejection.reasons[0]}'
                 return Refusal(name, rejection, 1 << node.slot)
         return None
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
+from kcontrol.scheduler.devices import Devices
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.table import NodeTable
@@ -16,12 +17,14 @@ from kcontrol.scheduler.tally import Tallies
 from kcontrol.scheduler.terms import Labels
 from kcontrol.scheduler.volumes import Volumes
 from kcontrol.scheduler.workloads import Workloads
+from kcore.features.gates import DEFAULT, Gates
 
 PodsByNode = dict[str, dict[str, PodInfo]]
 
 
 class Cache:
-    def __init__(self) -> None:
+    def __init__(self, gates: Gates = DEFAULT) -> None:
+        self.gates = gates
         self._table = NodeTable()
         self.nodes = self._table.by_name
         self.pods: dict[str, PodInfo] = {}
@@ -31,6 +34,7 @@ class Cache:
         """Pods that preempted others and wait for their room."""
         self.namespaces: dict[str, Labels] = {}
         self.workloads, self.volumes = Workloads(), Volumes()
+        self.devices = Devices(self._table, gates)
         self.tallies = Tallies(self._table, self.pods, self.namespaces)
         self._deadlines: OrderedDict[str, float] = OrderedDict()
         """The times at which assumed pods expire, earliest first."""
@@ -51,6 +55,7 @@ class Cache:
         for pod in (old.pods if old else self._homeless.pop(node.name, {})).values():
             node.add(pod)
         self._table.put(node)
+        self.devices.forget((node.name,))
 
     def remove_node(self, node: NodeInfo) -> None:
         """Remove a node. Its pods are kept until another controller deletes them."""

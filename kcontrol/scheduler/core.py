@@ -8,23 +8,27 @@ from __future__ import annotations
 
 import heapq
 import random
+import uuid
 from collections import deque
-from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from typing import Literal, NamedTuple
 
 from kclient.store import Store
 from kcontrol.scheduler.attempt import Attempt
 from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.devices import Needs, Use
+from kcontrol.scheduler.failure import ERROR, Failure, failure_of
 from kcontrol.scheduler.framework import Happening, Hint, Policy, always
 from kcontrol.scheduler.nodeinfo import NodeInfo, parse_node
 from kcontrol.scheduler.nodeset import nth
-from kcontrol.scheduler.plugins.volumes import PLUGIN as VOLUME_BINDING
+from kcontrol.scheduler.plugins import devices, volumes
 from kcontrol.scheduler.podinfo import DEFAULT_SCHEDULER, PodInfo, parse_pod
-from kcontrol.scheduler.preemption import Budget, Candidate, ineligible, parse_budget, preempt
+from kcontrol.scheduler.preemption import Budget, parse_budget
 from kcontrol.scheduler.queue import SchedulingQueue
 from kcontrol.scheduler.verdicts import verdicts
 from kcontrol.scheduler.volumes import Choice, is_bound
 from kcontrol.volumes import SELECTED_NODE
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import (
     Obj,
     annotations_of,
@@ -35,13 +39,13 @@ from kcore.meta.objects import (
     name_of,
     namespace_of,
     spec_of,
+    status_of,
 )
 
 ASSUMPTION_S = 30.0
 """How long the informer may take to show a binding that the API has accepted."""
 VERDICTS_S = 3600.0
 """Unchanged verdicts are reported again after this time, because the history forgets them."""
-NO_NODES = 'no nodes available to schedule pods'
 
 
 def _left_nominated_node(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
@@ -67,6 +71,8 @@ class Bind(NamedTuple):
     """The decision to bind `pod` to `pod.node`. The caller reports the result with `bound`, `unbound` or `lost`."""
 
     pod: PodInfo
+    uses: tuple[Use, ...] = ()
+    """The pod's ResourceClaims. The caller writes them first, and then calls `devices_settled` in any case."""
 
 
 class BindVolumes(NamedTuple):
@@ -81,20 +87,6 @@ class BindVolumes(NamedTuple):
     choice: Choice
 
 
-class Failure(NamedTuple):
-    """The decision that no node fits. The caller reports it, and evicts any `victims` to make room on `nominated`.
-
-    `outranked` are pods of lower priority that waited for room there. Their status must say that their nomination is
-    over.
-    """
-
-    pod: PodInfo
-    message: str
-    nominated: str = ''
-    victims: tuple[PodInfo, ...] = ()
-    outranked: tuple[PodInfo, ...] = ()
-
-
 Decision = Bind | BindVolumes | Failure
 
 
@@ -105,10 +97,15 @@ class Core:
     """
 
     def __init__(
-        self, policy: Policy, rng: random.Random, now: Callable[[], float], wake: Callable[[], None] = lambda: None
+        self,
+        policy: Policy,
+        rng: random.Random,
+        now: Callable[[], float],
+        wake: Callable[[], None] = lambda: None,
+        gates: Gates = DEFAULT,
     ) -> None:
         self._profiles, self._rng, self._now, self._wake = policy.profiles, rng, now, wake
-        self.cache = Cache()
+        self.cache = Cache(gates)
         self.queue = SchedulingQueue(self.cache, now, policy.backoff_s)
         self._next_slot = 0
         self._pending: dict[str, PodInfo] = {}
@@ -120,6 +117,8 @@ class Core:
         self._deadlines: list[tuple[float, str]] = []
         """A heap of the deadlines in `_unsettled`, with their uids. It may hold outdated entries."""
         self._settled: deque[Bind | Failure] = deque()
+        self._uses: dict[str, tuple[Use, ...]] = {}
+        """The ResourceClaims of placed pods for which no `Bind` was made yet."""
 
     def next(self) -> Decision | None:
         """Decide about one pod; None when no pod is ready."""
@@ -130,8 +129,12 @@ class Core:
             self.volumes_refused(deadline[0], 'context deadline exceeded')
         if self._settled:
             return self._settled.popleft()
-        popped = self.queue.pop()
-        return None if popped is None else self._decide(popped)
+        while (pod := self.queue.pop()) is not None:
+            waits = pod.wants_devices and devices.NAME in self._profiles[pod.scheduler].filters
+            if not waits or (hints := devices.waits_for(pod, self.cache)) is None:
+                return self._decide(pod)
+            self.queue.hold(pod.uid, hints)
+        return None
 
     def _next_deadline(self) -> tuple[PodInfo, float] | None:
         while self._deadlines:
@@ -147,7 +150,7 @@ class Core:
     def _decide(self, pod: PodInfo) -> Decision:
         attempt = self.attempt(pod)
         feasible, self._next_slot = attempt.feasible(self._next_slot)
-        if not feasible:
+        if not feasible or attempt.error:
             return self._fail(attempt)
         best = attempt.best(feasible)
         chosen = pod.at(attempt.table.by_slot[nth(best, self._rng.randrange(best.bit_count()))].name)
@@ -157,21 +160,23 @@ class Core:
             self._pending[pod.uid] = pod.with_room_on('')
             self._reserve(pod.uid, None)
         self._happened(Happening.POD_ADD, chosen)
-        return self._bind_volumes(chosen) if VOLUME_BINDING.name in attempt.filters else Bind(chosen)
+        if devices.NAME in attempt.filters:
+            self._choose_devices(chosen)
+        return self._bind_volumes(chosen) if volumes.NAME in attempt.filters else self._bind(chosen)
+
+    def _choose_devices(self, pod: PodInfo) -> None:
+        needs = self.cache.devices.needs(pod)
+        assert isinstance(needs, Needs), f'{pod.key} was placed, although {needs}'
+        uses = needs.on(self.cache.nodes[pod.node], lambda: str(uuid.UUID(int=self._rng.getrandbits(128), version=4)))
+        self.cache.devices.hold(uses, 1)
+        self._uses[pod.uid] = uses
+
+    def _bind(self, pod: PodInfo) -> Bind:
+        return Bind(pod, self._uses.pop(pod.uid, ()))
 
     def _fail(self, attempt: Attempt) -> Failure:
-        pod, profile, refusals = attempt.pod, attempt.profile, attempt.refusals()
-        message = attempt.message(refusals) if refusals else NO_NODES
-        if not refusals or not profile.preempts:
-            failure = Failure(pod, message)
-        elif why := ineligible(attempt, refusals):
-            failure = Failure(pod, f'{message} preemption: {why}', pod.nominated)
-        elif isinstance(room := preempt(attempt, refusals, [*self._budgets.values()], self._rng), Candidate):
-            outranked = tuple(p for p in self.cache.nominated.get(room.node, {}).values() if p.priority < pod.priority)
-            failure = Failure(pod, message, room.node, room.victims, outranked)
-        else:
-            failure = Failure(pod, f'{message} preemption: {attempt.message(room)}')
-            refusals += room
+        pod, profile = attempt.pod, attempt.profile
+        failure, refusals = failure_of(attempt, [*self._budgets.values()], self._rng)
         if failure.nominated != pod.nominated:
             self._enqueue(pod.with_room_on(failure.nominated))
         for other in failure.outranked:
@@ -180,15 +185,16 @@ class Core:
         hints = [profile.filters[name].hints for name in {refusal.plugin for refusal in refusals} if name]
         hints += [_NOMINEE_HINTS] if failure.nominated else []
         self.queue.unfit(pod.uid, hints or [{Happening.NODE_ADD: always}])
+        if attempt.error or any(refusal.rejection.transient for refusal in refusals):
+            self.retry(pod)
         return failure
 
     def _bind_volumes(self, pod: PodInfo) -> Bind | BindVolumes:
-        volumes = self.cache.volumes
-        choice = volumes.needs(pod).on(self.cache.nodes[pod.node])
+        choice = self.cache.volumes.needs(pod).on(self.cache.nodes[pod.node])
         assert not isinstance(choice, str), f'{pod.key} was placed on {pod.node}, where {choice}'
         if not choice:
-            return Bind(pod)
-        volumes.choose(pod, choice)
+            return self._bind(pod)
+        self.cache.volumes.choose(pod, choice)
         self._unsettled[pod.uid] = pod, float('inf')
         return BindVolumes(pod, choice)
 
@@ -236,8 +242,23 @@ class Core:
         """Give up the pod's placement, because the choices for its claims have failed."""
         if pod.uid in self._unsettled:
             self.unbound(pod)
-            self._settled.append(Failure(pod.at(''), f'binding volumes: {why}'))
+            self._settled.append(Failure(pod.at(''), f'binding volumes: {why}', was_placed=True))
             self._wake()
+
+    def devices_settled(self, uses: Sequence[Use]) -> None:
+        """Stop counting the allocations of a decision. The informer shows those that were written."""
+        if self.cache.devices.hold(uses, -1):
+            self._happened(Happening.DEVICES)
+        for use in uses:
+            if use.is_new and not use.mappings:
+                self._happened(Happening.DEVICE_CLAIM, use.claim)
+
+    def devices_refused(self, pod: PodInfo, why: str) -> None:
+        """Give up the pod's placement, because its ResourceClaims cannot be used."""
+        if pod.uid in self.cache.assumed:
+            self.unbound(pod)
+            message = f'running PreBind plugin "{devices.NAME}": {why}'
+            self._settled.append(Failure(pod.at(''), message, reason=ERROR, was_placed=True))
 
     def unbound(self, pod: PodInfo) -> None:
         """Queue the pod again if it still needs a node, because its binding certainly did not happen."""
@@ -343,17 +364,35 @@ class Core:
         _store(getattr(self.cache.volumes, kind), old, new)
         self._happened(Happening.STORAGE)
 
+    def device_claim_changed(self, old: Obj | None, new: Obj | None) -> None:
+        if self.cache.devices.claim_changed(old, new):
+            self._happened(Happening.DEVICES)
+        if old is None or new is None or status_of(old) != status_of(new):
+            self._happened(Happening.DEVICE_CLAIM, new or old)
+
+    def devices_changed(self, kind: Literal['class', 'slice', 'rule'], old: Obj | None, new: Obj | None) -> None:
+        """Take in a change of a DeviceClass, a ResourceSlice or a DeviceTaintRule."""
+        if old is None or new is None or spec_of(old) != spec_of(new):
+            getattr(self.cache.devices, f'{kind}_changed')(old, new)
+            self._happened(Happening.DEVICE_CLASS if kind == 'class' else Happening.DEVICES)
+
+    def devices_loaded(self) -> None:
+        """Release the pods that have waited for `cache.devices.load`."""
+        self.cache.devices.load = None
+        self._happened(Happening.DEVICE_CLASS)
+
     def _bind_if_settled(self, uid: str) -> None:
         pod, until = self._unsettled[uid]
         if until != float('inf') and self.cache.volumes.bound(pod):
+            self._settled.append(self._bind(pod))
             self._forget_volumes(uid)
-            self._settled.append(Bind(pod))
             self._wake()
 
     def _forget_volumes(self, uid: str) -> None:
         if waiting := self._unsettled.pop(uid, None):
             self.cache.volumes.forget(waiting[0])
             self._happened(Happening.STORAGE)
+            self.devices_settled(self._uses.pop(uid, ()))
 
     def budget_changed(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None:
@@ -383,3 +422,5 @@ def _node_changes(old: NodeInfo | None, new: NodeInfo) -> Iterator[Happening]:
         yield Happening.NODE_TAINTS
     if old.allocatable != new.allocatable:
         yield Happening.NODE_ALLOCATABLE
+    if old.features != new.features:
+        yield Happening.NODE_FEATURES

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import NoReturn
+from typing import Literal, NoReturn
 
 import structlog
 
@@ -35,15 +35,19 @@ from kcontrol.kinds import (
     STORAGECLASSES,
 )
 from kcontrol.metrics import Metrics
-from kcontrol.scheduler.core import Bind, BindVolumes, Core, Decision, Failure
+from kcontrol.scheduler.core import Bind, BindVolumes, Core, Decision
+from kcontrol.scheduler.devices import Use
+from kcontrol.scheduler.failure import ERROR, Failure
 from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.queue import Place
+from kcontrol.scheduler.reserver import Refused, Reserver
 from kcontrol.volumes import SELECTED_NODE, reservation
 from kcore.backoff import Backoff
 from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
+from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES
 from kcore.meta.gvk import (
     CSIDRIVERS,
     CSINODES,
@@ -57,9 +61,9 @@ from kcore.meta.gvk import (
     VOLUMEATTACHMENTS,
     Resource,
 )
-from kcore.meta.objects import Obj, annotations_of, get_condition, name_of, namespace_of, spec_of, status_of
+from kcore.meta.objects import Obj, annotations_of, get_condition, key_of, name_of, namespace_of, spec_of, status_of
 from kcore.meta.times import format_time
-from kcore.tasks import start_essential, start_restarting
+from kcore.tasks import start, start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol.scheduler')
 
@@ -86,8 +90,9 @@ READ_BACK_CAP_S = 5.0
 """Longest pause between attempts to learn what became of a binding."""
 
 _UNCERTAIN = (Conflict, Unavailable, Timeout, ServerFailed, TooManyRequests)
-
-
+_DEVICE_KINDS: dict[Resource, Literal['class', 'slice', 'rule']] = {
+    DEVICECLASSES: 'class', RESOURCESLICES: 'slice', DEVICETAINTRULES: 'rule',
+}  # fmt: skip
 _QUEUES = {
     'active': Place.ACTIVE, 'backoff': Place.BACKOFF, 'unschedulable': Place.UNSCHEDULABLE, 'gated': Place.GATED,
 }  # fmt: skip
@@ -117,12 +122,13 @@ class BindingsFirst(Pace):
 
 class Scheduler:
     def __init__(self, client: Client, env: Env, policy: Policy, metrics: Metrics | None, host: str) -> None:
-        self._client, self._env = client, env
+        self._client, self._env, self._profiles = client, env, policy.profiles
         self.gates = client.release.gates
         """The cluster's gates. The scheduler restarts when they change."""
         self._metrics = metrics if metrics is not None else Metrics()
         self._work = asyncio.Event()
-        self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set)
+        self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set, self.gates)
+        self._reserver = Reserver(client, env, self.core)
         self._pace = BindingsFirst()
         self._recorders = {
             name: EventRecorder(
@@ -137,15 +143,33 @@ class Scheduler:
         async with asyncio.TaskGroup() as group:
             for name, recorder in self._recorders.items():
                 start_restarting(group, f'{name} events', recorder.run, self._env)
-            for informer in await self._informers():
-                start_restarting(group, f'scheduler {informer.resource.plural}', informer.run, self._env)
-                # Nodes, namespaces and placed pods must be known before the first decision.
-                await informer.synced()
+            # Nodes, namespaces and placed pods must be known before the first decision.
+            await self._follow(group, await self._informers())
+            if self.gates.is_open('DynamicResourceAllocation'):
+                needed = asyncio.Event()
+                self.core.cache.devices.load = needed.set
+                start(group, 'scheduler devices', self._follow_devices(group, needed))
             for i in range(WRITERS):
-                start_essential(group, f'scheduler writer {i}', self._write_all())
+                start_essential(group, f'scheduler writer {i}', self._write_all(group))
             log.info('scheduler started', nodes=len(self.core.cache.nodes), waiting=len(self.core.queue))
             await self._decide_all()
         raise AssertionError('a task group with an endless body ended')
+
+    async def _follow(self, group: asyncio.TaskGroup, informers: Sequence[Informer]) -> None:
+        for informer in informers:
+            start_restarting(group, f'scheduler {informer.resource.plural}', informer.run, self._env)
+            await informer.synced()
+
+    async def _follow_devices(self, group: asyncio.TaskGroup, needed: asyncio.Event) -> None:
+        """Start the informers of devices when the first pod needs them. Most clusters have no such pod."""
+        await needed.wait()
+        informers = {RESOURCECLAIMS: self._reserver.informer}
+        for resource, kind in _DEVICE_KINDS.items():
+            informers[resource] = Informer(self._client, resource, transform=strip_managed_fields)
+            informers[resource].on_change(partial(self.core.devices_changed, kind))
+        await self._follow(group, [one for resource, one in informers.items() if await self._has(resource)])
+        await self._reserver.void_earlier_writes()
+        self.core.devices_loaded()
 
     def _waiting(self) -> dict[str, int]:
         counts = self.core.queue.counts()
@@ -217,7 +241,8 @@ class Scheduler:
     def _count(self, decision: Decision, seconds: float) -> None:
         if isinstance(decision, BindVolumes):
             return  # half a decision: what becomes of it is counted
-        labels = 'scheduled' if isinstance(decision, Bind) else 'unschedulable', decision.pod.scheduler
+        result = 'scheduled' if isinstance(decision, Bind) else 'error' if decision.reason == ERROR else 'unschedulable'
+        labels = result, decision.pod.scheduler
         figures = self._metrics.figures
         figures.count(SCHEDULE_ATTEMPTS, *labels)
         figures.observe(SCHEDULE_S, seconds, *labels)
@@ -235,10 +260,12 @@ class Scheduler:
             async with asyncio.timeout(self.core.idle_s()):
                 await self._work.wait()
 
-    async def _write_all(self) -> NoReturn:
+    async def _write_all(self, group: asyncio.TaskGroup) -> NoReturn:
         while True:
             decision = await self._writes.get()
             match decision:
+                case Bind(pod=pod, uses=uses) if uses:  # this can take minutes, so it occupies no writer
+                    start(group, 'scheduler claims', self._bind_with_devices(pod, uses))
                 case Bind(pod=pod):
                     await self._bind(pod)
                 case BindVolumes():
@@ -246,7 +273,27 @@ class Scheduler:
                 case Failure():
                     await self._report(decision)
 
-    async def _bind(self, pod: PodInfo) -> None:
+    async def _bind_with_devices(self, pod: PodInfo, uses: Sequence[Use]) -> None:
+        try:
+            claims = await self._reserver.reserve(pod, uses, partial(self._expect, pod))
+            if self._reserver.is_late(claims):
+                text, recorder = (
+                    f'waiting for binding conditions for device on node {pod.node}',
+                    self._recorders[pod.scheduler],
+                )
+                recorder.event(pod.obj, 'Normal', 'BindingConditionsPending', text, action='Scheduling')
+                await self._reserver.wait_until_bound(pod, claims, self._profiles[pod.scheduler].devices_s)
+        except Refused as e:
+            self.core.devices_refused(pod, str(e))
+        else:
+            await self._bind(pod, claims)
+
+    async def _expect(self, pod: PodInfo) -> None:
+        """Tell others, such as an autoscaler, the node of a pod whose binding has to wait. Source: KEP-5278."""
+        if self.gates.is_open('NominatedNodeNameForExpectation'):
+            await self._patch_status(pod, {'nominatedNodeName': pod.node})
+
+    async def _bind(self, pod: PodInfo, claims: Sequence[Obj] = ()) -> None:
         meta = {'namespace': pod.namespace, 'name': pod.name, 'uid': pod.uid}
         target = {'apiVersion': 'v1', 'kind': 'Node', 'name': pod.node}
         body = {'apiVersion': 'v1', 'kind': 'Binding', 'metadata': meta, 'target': target}
@@ -257,9 +304,10 @@ class Scheduler:
             return
         except _UNCERTAIN as e:
             log.warning('binding uncertain', object=pod.key, node=pod.node, err=str(e))
-            if not await self._read_back(pod):
+            if not await self._read_back(pod, claims):
                 return
         except ApiError as e:
+            await self._reserver.unreserve(pod, claims)
             self.core.unbound(pod)
             self._failed(pod, f'running Bind plugin "DefaultBinder": {e}')
             return
@@ -279,6 +327,7 @@ class Scheduler:
         The binder and provisioners do the rest.
         """
         pod, choice = decision
+        await self._expect(pod)
         try:
             for volume, claim in choice.bind:
                 await self._change(PERSISTENTVOLUMES, volume, reservation(volume, claim))
@@ -297,7 +346,7 @@ class Scheduler:
             body = {**change, 'metadata': {**(change.get('metadata') or {}), **pin}}
             await self._client.patch(resource, name_of(obj), body, namespace_of(obj) or None)
 
-    async def _read_back(self, pod: PodInfo) -> bool:
+    async def _read_back(self, pod: PodInfo, claims: Sequence[Obj]) -> bool:
         """Read the pod to learn whether its binding happened, and tell the core if it did not."""
         pause = Backoff(0.1, READ_BACK_CAP_S, self._env.rng)
         while True:
@@ -316,6 +365,7 @@ class Scheduler:
             node = spec_of(found).get('nodeName') or ''
             if node != pod.node:
                 # If another client bound the pod, the informer will report it. An unbound pod is retried.
+                await self._reserver.unreserve(pod, () if node else claims)
                 self.core.unbound(pod)
             return node == pod.node
 
@@ -326,6 +376,8 @@ class Scheduler:
         with caused_by(Cause(controller='scheduler', object=reference(PODS, pod.key))):
             for victim in failure.victims:
                 await self._evict(victim, pod, failure.nominated)
+            if failure.released is not None:
+                await self._release(pod, failure.released)
         for other in failure.outranked:
             await self._patch_status(other, {'nominatedNodeName': None})
         self._failed(pod, failure.message)
@@ -333,6 +385,13 @@ class Scheduler:
             with caused_by(Cause(controller='scheduler', verdicts=verdicts)):
                 await self._patch_status(pod, patch)
             log.info('pod unschedulable', object=pod.key, reason=failure.message)
+
+    async def _release(self, pod: PodInfo, claim: Obj) -> None:
+        try:
+            await self._reserver.release(pod, claim)
+        except (ApiError, Refused) as e:
+            log.warning('a claim was not released', object=key_of(claim), err=str(e))
+            self.core.retry(pod)
 
     async def _patch_status(self, pod: PodInfo, patch: Obj) -> None:
         body = {'status': patch, 'metadata': {'uid': pod.uid}}
@@ -354,18 +413,27 @@ class Scheduler:
             now = format_time(self._env.clock.wall())
             since = (known.get('status') == 'False' and known.get('lastTransitionTime')) or now
             patch['conditions'] = [{
-                'type': 'PodScheduled', 'status': 'False', 'reason': 'Unschedulable', 'message': failure.message,
-                'lastProbeTime': None, 'lastTransitionTime': since,
+                'type': 'PodScheduled', 'status': 'False', 'reason': failure.reason, 'message': failure.message,
+                'lastProbeTime': None, 'lastTransitionTime': since, **self._observed(pod),
             }]  # fmt: skip
-        if failure.nominated != (status_of(pod.obj).get('nominatedNodeName') or ''):
+        expected = failure.was_placed and self.gates.is_open('NominatedNodeNameForExpectation')
+        if expected or failure.nominated != (status_of(pod.obj).get('nominatedNodeName') or ''):
             patch['nominatedNodeName'] = failure.nominated or None
         return patch
+
+    def _observed(self, pod: PodInfo) -> Obj:
+        generation = pod.obj['metadata'].get('generation')
+        return (
+            {'observedGeneration': generation}
+            if generation and self.gates.is_open('PodObservedGenerationTracking')
+            else {}
+        )
 
     async def _evict(self, victim: PodInfo, pod: PodInfo, node: str) -> None:
         condition = {
             'type': 'DisruptionTarget', 'status': 'True', 'reason': 'PreemptionByScheduler',
             'message': f'{pod.scheduler}: preempting to accommodate a higher priority pod',
-            'lastProbeTime': None, 'lastTransitionTime': format_time(self._env.clock.wall()),
+            'lastProbeTime': None, 'lastTransitionTime': format_time(self._env.clock.wall()), **self._observed(victim),
         }  # fmt: skip
         kinds = [*(c['type'] for c in status_of(victim.obj).get('conditions') or ()), condition['type']]
         order = {'$setElementOrder/conditions': [{'type': kind} for kind in dict.fromkeys(kinds)]}  # the new one last

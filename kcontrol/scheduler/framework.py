@@ -29,12 +29,16 @@ class Happening(StrEnum):
     NODE_ALLOCATABLE = 'the node with new capacity'
     NODE_LABELS = 'the node with new labels'
     NODE_TAINTS = 'the node with new taints, or cordoned or uncordoned'
+    NODE_FEATURES = 'the node with other declared features'
     POD_ADD = 'the placed pod, or its new version'
     POD_DELETE = 'the pod that left its node or lost its nomination, or its old version'
     NAMESPACE = 'the name of the namespace with new labels'
     WORKLOAD = 'the namespace in which the selector of a service or controller changed'
     CLAIM = 'the key of the changed claim'
     STORAGE = 'none: a volume, class, driver, capacity or attachment changed'
+    DEVICE_CLAIM = 'the changed ResourceClaim'
+    DEVICE_CLASS = 'none: a DeviceClass changed, or all classes have become known'
+    DEVICES = 'none: devices were published, changed or freed'
 
 
 Hint = Callable[[PodInfo, Any, Cache], bool]
@@ -52,6 +56,12 @@ class Rejection(NamedTuple):
     """The reasons as Events show them, where they are counted over nodes."""
     helpless: bool = False
     """Whether the rejection would stand even if pods were removed from the node."""
+    detail: str = ''
+    """What the verdicts for `kctl why` say instead of the reasons."""
+    error: bool = False
+    """Whether the reason is an error, which ends the attempt even if other nodes fit."""
+    transient: bool = False
+    """Whether the node may pass at the next attempt, although nothing has changed."""
 
 
 Rejections = Mapping[Rejection, NodeSet]
@@ -101,6 +111,9 @@ class Profile:
     """Preemption compares this share of the nodes on which it may help, and at least `candidates_min`."""
     volumes_s: float = 600.0
     """How long the claims of a placed pod may take to be bound."""
+    deallocates: bool = True
+    devices_s: float = 600.0
+    """How long the binding conditions of a placed pod's devices may take to be met."""
 
 
 class Policy(NamedTuple):

@@ -28,6 +28,7 @@ class NodeInfo:
     allocatable: Amounts
     images: Mapping[str, int]
     """The size in bytes of each image on the node, by name."""
+    features: frozenset[str] = frozenset()
     slot: int = field(default=0, compare=False)
     """The node's position in the `NodeTable`."""
     pods: dict[str, PodInfo] = field(default_factory=dict, compare=False)
@@ -62,7 +63,14 @@ class NodeInfo:
     def running(self, pods: Iterable[PodInfo]) -> NodeInfo:
         """A copy that has `pods` instead of its own."""
         twin = NodeInfo(
-            self.name, self.labels, self.unschedulable, self.taints, self.allocatable, self.images, self.slot
+            self.name,
+            self.labels,
+            self.unschedulable,
+            self.taints,
+            self.allocatable,
+            self.images,
+            self.features,
+            self.slot,
         )
         for pod in pods:
             twin.add(pod)
@@ -82,4 +90,5 @@ def parse_node(obj: Obj) -> NodeInfo:
             k: v for k, v in in_integers(status.get('allocatable') or status.get('capacity')).items() if v > 0
         },
         images={name: image.get('sizeBytes') or 0 for image in images for name in image.get('names') or ()},
+        features=frozenset(status.get('declaredFeatures') or ()),
     )

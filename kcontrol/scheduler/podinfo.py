@@ -66,6 +66,8 @@ class PodInfo(NamedTuple):
     spread: tuple[Spread, ...]
     claims: tuple[tuple[str, bool], ...]
     """Names of the claims, and whether each is made for this pod (an ephemeral volume)."""
+    wants_devices: bool
+    """Whether the pod has ResourceClaims, or extended resources that devices might provide."""
     owner: tuple[str, str]
     """Kind and name of the controlling owner; two empty texts without one."""
 
@@ -127,6 +129,7 @@ def parse_pod(obj: Obj) -> PodInfo:
         terms=parse_pod_terms(affinity, namespace, labels),
         spread=tuple(parse_spread(s, namespace, labels) for s in spec.get('topologySpreadConstraints') or ()),
         claims=tuple(claims_by_origin(obj)),
+        wants_devices=demand.extended or 'resourceClaims' in spec,
         owner=_owner(meta),
         obj=obj,
     )

@@ -2,7 +2,8 @@
 
 A pod that no node takes is parked. It is tried again when the hint of a plugin that rejected it says that a change may
 help, and after its back-off. Parked pods are indexed by kind of change, so other changes cost nothing. Pods with
-scheduling gates wait outside. Pure: time comes from the caller's clock. Source: KEP-4247.
+scheduling gates, or whose ResourceClaims are missing, wait outside.
+Pure: time comes from the caller's clock. Source: KEP-4247.
 """
 
 from __future__ import annotations
@@ -120,6 +121,12 @@ class SchedulingQueue:
         missed = _wants_changed(tried, entry.pod) or any(self._helps(entry, *change) for change in changes)
         self._move(entry, Place.BACKOFF if missed else Place.UNSCHEDULABLE)
 
+    def hold(self, uid: str, hints: Mapping[Happening, Hint]) -> None:
+        """Put the pod in flight aside without counting the attempt, until it changes or a hint says so."""
+        entry = self._entries[uid]
+        entry.attempts, entry.hints = entry.attempts - 1, (hints,)
+        self._move(entry, Place.GATED)
+
     def retry(self, pod: PodInfo) -> None:
         """Queue a pod again after its back-off, because its attempt failed for a temporary reason."""
         entry = self._entries.setdefault(pod.uid, Entry(pod, tried_at=self._now(), attempts=1))
@@ -148,7 +155,7 @@ class SchedulingQueue:
         return any(hints[what](entry.pod, subject, self._cache) for hints in entry.hints if what in hints)
 
     def _wake(self, entry: Entry) -> None:
-        due = self._due(entry) > self._now()
+        due = entry.place is not Place.GATED and self._due(entry) > self._now()
         self._move(entry, Place.BACKOFF if due else Place.ACTIVE)
 
     def _due(self, entry: Entry) -> float:
@@ -159,12 +166,15 @@ class SchedulingQueue:
         self._leave(entry)
         self._turns += 1
         entry.turn, entry.place = self._turns, place
+        if entry.pod.gated:
+            entry.hints = ()
         if place is Place.ACTIVE:
             heapq.heappush(self._active, (-entry.pod.priority, entry.turn, entry.pod.uid))
         elif place is Place.BACKOFF:
             heapq.heappush(self._backoff, (self._due(entry), entry.turn, entry.pod.uid))
-        elif place is Place.UNSCHEDULABLE:
-            self._parked[entry.pod.uid] = entry
+        else:
+            if place is Place.UNSCHEDULABLE:
+                self._parked[entry.pod.uid] = entry
             for hints in entry.hints:
                 for what in hints:
                     self._waiting_for[what][entry.pod.uid] = entry
@@ -172,7 +182,7 @@ class SchedulingQueue:
     def _leave(self, entry: Entry) -> None:
         uid = entry.pod.uid
         self._in_flight.pop(uid, None)
-        if self._parked.pop(uid, None) is not None:
+        if self._parked.pop(uid, None) is not None or entry.place is Place.GATED:
             for waiting in self._waiting_for.values():
                 waiting.pop(uid, None)
 

@@ -19,6 +19,8 @@ DEFAULT_CPU_MILLI = 100
 """Assumed for scoring when a container asks for no cpu, so that many such pods do not pile up on one node."""
 DEFAULT_MEMORY = 200 * 1024 * 1024
 """The bytes assumed for scoring when a container asks for no memory."""
+WHOLE_POD = ''
+"""The key of the pod's own resources among those of its containers."""
 DEMANDS_MAX = 1_024
 """Parsed requests that are kept. A cluster has far fewer sizes of pods than pods."""
 
@@ -30,6 +32,8 @@ class Demand(NamedTuple):
     """The pod's requests: only positive amounts, and 1 of `pods`."""
     scoring_cpu: int
     scoring_memory: int
+    extended: bool
+    """Whether an extended resource is among the requests."""
 
 
 def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
@@ -46,7 +50,18 @@ def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
                 {'resources': c.get('resources'), 'restartPolicy': c.get('restartPolicy'), 'has': given.get(c['name'])}
                 for c in containers
             ]
-    return _demand(relevant, _is_infeasible(pod)) if given else _shared_demand(orjson.dumps(relevant))
+    if not given:
+        return _shared_demand(orjson.dumps(relevant))
+    infeasible = _is_infeasible(pod)
+    if has := given.get(WHOLE_POD):
+        asked = in_integers(spec['resources']['requests'])
+        amounts = _counted(asked, has, infeasible)
+        relevant['resources'] = {'requests': {k: f'{amounts.get(k, 0)}{"m" * (k == CPU)}' for k in asked}}
+    return _demand(relevant, infeasible)
+
+
+def _counted(asked: Amounts, has: Amounts, infeasible: bool) -> Amounts:
+    return has if infeasible else {k: max(asked.get(k, 0), has.get(k, 0)) for k in asked.keys() | has.keys()}
 
 
 @lru_cache(DEMANDS_MAX)
@@ -57,27 +72,28 @@ def _shared_demand(encoded: bytes) -> Demand:
 def _demand(spec: Obj, infeasible: bool) -> Demand:
     def of(container: Obj) -> Amounts:
         asked = in_integers((container['resources'] or {}).get('requests'))
-        if (has := container['has']) is not None:
-            asked = has if infeasible else {k: max(asked.get(k, 0), has.get(k, 0)) for k in asked.keys() | has.keys()}
-        return asked
+        return asked if container['has'] is None else _counted(asked, container['has'], infeasible)
 
     exact = pod_total(spec, 'requests', in_integers, of)
     scoring = pod_total(
         spec, 'requests', in_integers, lambda c: {CPU: DEFAULT_CPU_MILLI, MEMORY: DEFAULT_MEMORY} | of(c)
     )
     requests = {PODS: 1, **{name: amount for name, amount in sorted(exact.items()) if amount > 0}}
-    return Demand(requests, scoring.get(CPU, 0), scoring.get(MEMORY, 0))
+    return Demand(requests, scoring.get(CPU, 0), scoring.get(MEMORY, 0), any('/' in name for name in requests))
 
 
 def held(pod: Obj) -> dict[str, Amounts]:
-    """The resources allocated to each container that differ from its requests. For most pods this is empty."""
+    """The resources allocated to each container, or the whole pod, that differ from its requests. Mostly empty."""
     status = status_of(pod)
     statuses = [*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ())]
-    if not statuses:
+    if not statuses and 'resources' not in status:
         return {}
     spec = spec_of(pod)
     containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
     asked = {c['name']: (c.get('resources') or {}).get('requests') for c in containers}
+    if 'resources' in status and (own := (spec.get('resources') or {}).get('requests')):
+        asked[WHOLE_POD] = own
+        statuses.append({**status, 'name': WHOLE_POD})
     found: dict[str, Amounts] = {}
     for s in statuses:
         for given in (s.get('allocatedResources'), (s.get('resources') or {}).get('requests')):

@@ -138,7 +138,8 @@ class NodeTable:
         """(protocol, port) → the addresses on which it is taken."""
         self.taints = Groups[tuple[Taint, ...]]()
         self.cordoned = Groups[bool]()
-        self.free = Quantities()
+        self.features = Groups[frozenset[str]]()
+        self.allocatable, self.free = Quantities(), Quantities()
         self._lowest_priority = Groups[int]()
         self._loads: dict[Hashable, Load] = {}
         self._load_by_slot: list[Load | None] = []
@@ -189,6 +190,8 @@ class NodeTable:
                 self.images.put(slot, node.images)
                 self.taints.put(slot, node.taints or None)
                 self.cordoned.put(slot, node.unschedulable)
+                self.features.put(slot, None if node is _VACANT else node.features)
+                self.allocatable.put(slot, node.allocatable)
             self.free.put(slot, self._reload(slot, node).free)
             self._lowest_priority.put(slot, min(map(_PRIORITY, node.pods.values()), default=None))
         self.marked.clear()

@@ -22,7 +22,7 @@ def verdicts(attempt: Attempt) -> str:
         return ''
     groups: dict[tuple[tuple[str, str], ...], int] = {(): table.all}
     for plugin in attempt.filters:
-        said = regroup(attempt.rejections(plugin, table.all), lambda rejection: ', '.join(rejection.reasons))
+        said = regroup(attempt.rejections(plugin, table.all), lambda one: one.detail or ', '.join(one.reasons))
         groups = refine(groups, {((plugin, text),): nodes for text, nodes in said.items()}, add)
     for plugin, rejection, node in attempt.reservations(groups.get((), 0)):
         groups = refine(

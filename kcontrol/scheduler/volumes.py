@@ -103,6 +103,23 @@ class Needs:
                 provision.append(one.claim)
         return Choice(node.name, tuple(bind), tuple(provision))
 
+    def shares(self, node: NodeInfo) -> list[tuple[int, int]]:
+        """For each class, the bytes that the claims ask for and those that they find on `node`.
+
+        Existing volumes count if the choice has any, and otherwise the capacities from which volumes would be made.
+        """
+        if isinstance(choice := self.on(node), str):
+            return []
+        asked, found = Counter[str](), Counter[str]()
+        for volume, claim in choice.bind:
+            asked[class_of(claim)] += int(asked_of(claim))
+            found[class_of(claim)] += quantity.value(get_path(volume, 'spec.capacity.storage') or 0)
+        for one in () if choice.bind else self.delayed:
+            if room := next((room for room in one.rooms or () if _reaches(room, node.labels)), None):
+                asked[class_of(one.claim)] += int(asked_of(one.claim))
+                found[class_of(one.claim)] = quantity.value(room.get('capacity') or 0)
+        return [(amount, found[name]) for name, amount in asked.items()]
+
 
 def _can_be_made(one: Delayed, labels: Labels) -> bool:
     beside_source = store_of(one.claim) in ('', labels.get(STORE))

@@ -331,3 +331,17 @@ def _unescape(value: str) -> str:
         else:
             out.append(c)
     return ''.join(out)
+
+
+def selects_node(selector: Mapping[str, Any], name: str, labels: Mapping[str, str]) -> bool:
+    """Whether a node matches one of the terms of a NodeSelector. A term without conditions matches nothing."""
+    operators: Mapping[str, LabelOp] = {**_EXPRESSION_OPS, 'Gt': 'gt', 'Lt': 'lt'}
+    for term in selector.get('nodeSelectorTerms') or ():
+        conditions = [(c, labels) for c in term.get('matchExpressions') or ()]
+        conditions += [(c, {'metadata.name': name}) for c in term.get('matchFields') or ()]
+        if conditions and all(
+            Requirement(c['key'], operators[c['operator']], frozenset(c.get('values') or ())).matches(where)
+            for c, where in conditions
+        ):
+            return True
+    return False

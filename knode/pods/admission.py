@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, spec_of, status_of
-from kcore.meta.selectors import LabelOp, Requirement
+from kcore.meta.selectors import selects_node
 from kcore.meta.tolerations import tolerated
 from knode.node.status import is_extended
 from knode.pods.isolation import forbidden_sysctl
@@ -21,9 +21,6 @@ from knode.pods.model import Verdict, containers_of
 from knode.pods.resources import amount, is_critical, qos_class, requests
 from knode.pods.static.manifest import is_static
 
-OPERATORS: Mapping[str, LabelOp] = {
-    'In': 'in', 'NotIn': 'notin', 'Exists': 'exists', 'DoesNotExist': '!', 'Gt': 'gt', 'Lt': 'lt',
-}  # fmt: skip
 PREFIX = 'Pod was rejected: '
 OS_LABEL = 'kubernetes.io/os'
 PODS = 'pods'
@@ -117,19 +114,10 @@ def _selected(pod: Obj, node: Obj | None) -> Verdict | None:
 
 
 def _has_affinity(pod: Obj, labels: Mapping[str, str], name: str) -> bool:
-    """Whether the node matches one of the pod's required affinity terms. A term without conditions matches nothing."""
+    """Whether the node matches one of the pod's required affinity terms."""
     affinity = (pod['spec'].get('affinity') or {}).get('nodeAffinity') or {}
     required = affinity.get('requiredDuringSchedulingIgnoredDuringExecution')
-    return required is None or any(_fits_term(t, labels, name) for t in required.get('nodeSelectorTerms') or ())
-
-
-def _fits_term(term: Obj, labels: Mapping[str, str], name: str) -> bool:
-    conditions = [(c, labels) for c in term.get('matchExpressions') or ()]
-    conditions += [(c, {'metadata.name': name}) for c in term.get('matchFields') or ()]
-    return bool(conditions) and all(
-        Requirement(c['key'], OPERATORS[c['operator']], frozenset(c.get('values') or ())).matches(where)
-        for c, where in conditions
-    )
+    return required is None or selects_node(required, name, labels)
 
 
 def _ports(pod: Obj, others: Iterable[Obj]) -> Verdict | None:

@@ -5,21 +5,35 @@ Source: pkg/scheduler/apis/config/v1/defaults.go, validation/validation_pluginar
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable
 from itertools import pairwise
 from typing import Annotated, Literal, Self
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 from pydantic.alias_generators import to_camel
 
+from kcontrol.scheduler.devices import LOOKS_MAX
 from kcontrol.scheduler.framework import Plugin
-from kcontrol.scheduler.plugins import DEFAULT_PROFILE, allocation, nodeaffinity, podaffinity, resources, spread
+from kcontrol.scheduler.plugins import (
+    DEFAULT_PROFILE,
+    allocation,
+    devices,
+    nodeaffinity,
+    podaffinity,
+    resources,
+    spread,
+    volumes,
+)
 from kcontrol.scheduler.terms import parse_node_rules, parse_spread
 from kcore.meta import selectors
+from kcore.meta.times import duration_ns
 
 ApiVersion = Literal['kubescheduler.config.k8s.io/v1']
 Percent = Annotated[int, Field(ge=0, le=100)]
+FILTER_TIMEOUT_S = 10.0
+"""Upstream's default, which stands for `LOOKS_MAX` here."""
 
 
 class Section(BaseModel):
@@ -72,14 +86,17 @@ class Point(Section):
     score: int = Field(0, ge=0, le=10)
 
 
-class Ratio(Section):
-    shape: list[Point] = Field(min_length=1)
+def _increasing(shape: list[Point]) -> list[Point]:
+    if any(a.utilization >= b.utilization for a, b in pairwise(shape)):
+        raise ValueError('the utilization must increase from each point of the shape to the next')
+    return shape
 
-    @model_validator(mode='after')
-    def _increasing(self) -> Self:
-        if any(a.utilization >= b.utilization for a, b in pairwise(self.shape)):
-            raise ValueError('the utilization must increase from each point of the shape to the next')
-        return self
+
+Shape = Annotated[list[Point], AfterValidator(_increasing)]
+
+
+class Ratio(Section):
+    shape: Shape = Field(min_length=1)
 
 
 class Strategy(Section):
@@ -223,6 +240,24 @@ class DefaultPreemptionArgs(Args):
 
 class VolumeBindingArgs(Args):
     bind_timeout_seconds: int = Field(default=int(DEFAULT_PROFILE.volumes_s), ge=0, lt=2**31)
+    shape: Shape = []
+
+    def plugin(self) -> Plugin:
+        return volumes.plugin([(point.utilization, point.score) for point in self.shape] or volumes.MOST_FREE)
+
+
+def _seconds(given: object) -> float:
+    if not isinstance(given, str):
+        raise ValueError('must be a duration such as "10s"')
+    return duration_ns(given) / 1e9
+
+
+class DynamicResourcesArgs(Args):
+    filter_timeout: Annotated[float, BeforeValidator(_seconds)] = Field(default=FILTER_TIMEOUT_S, ge=0)
+    binding_timeout: Annotated[float, BeforeValidator(_seconds)] = Field(default=DEFAULT_PROFILE.devices_s, ge=1)
+
+    def plugin(self) -> Plugin:
+        return devices.plugin(LOOKS_MAX * self.filter_timeout / FILTER_TIMEOUT_S or math.inf)
 
 
 class PluginConfig(Section):
@@ -237,6 +272,8 @@ class PluginConfig(Section):
     pods: InterPodAffinityArgs = Field(default=InterPodAffinityArgs(), alias='InterPodAffinity')
     preemption: DefaultPreemptionArgs = Field(default=DefaultPreemptionArgs(), alias='DefaultPreemption')
     volumes: VolumeBindingArgs = Field(default=VolumeBindingArgs(), alias='VolumeBinding')
+    devices: DynamicResourcesArgs = Field(default=DynamicResourcesArgs(), alias='DynamicResources')
 
     def plugins(self) -> list[Plugin]:
-        return [args.plugin() for args in (self.fit, self.balance, self.nodes, self.spread, self.pods)]
+        made = self.fit, self.balance, self.nodes, self.spread, self.pods, self.volumes, self.devices
+        return [args.plugin() for args in made]

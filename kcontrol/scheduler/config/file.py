@@ -56,10 +56,12 @@ class ProfileSection(Section):
             filters={name: made[name] for name in enabled_at('filter', self.plugins) if name in made},
             scorers=[replace(made[name], weight=weight) for name, weight in enabled_at('score', self.plugins).items()],
             sample_percent=default_percent if percent is None else percent,
-            preempts=bool(enabled_at('postFilter', self.plugins)),
+            preempts='DefaultPreemption' in enabled_at('postFilter', self.plugins),
             candidates_min=config.preemption.min_candidate_nodes_absolute,
             candidates_percent=config.preemption.min_candidate_nodes_percentage,
             volumes_s=config.volumes.bind_timeout_seconds,
+            deallocates='DynamicResources' in enabled_at('postFilter', self.plugins),
+            devices_s=config.devices.binding_timeout,
         )
 
 

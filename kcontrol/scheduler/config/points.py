@@ -13,24 +13,25 @@ from kcontrol.scheduler.config.arguments import Section, check_unique
 from kcontrol.scheduler.plugins import DEFAULT_PROFILE, PLUGINS
 
 _FILTERS = (*DEFAULT_PROFILE.filters, 'NodeName')
-_SCORERS = (*(plugin.name for plugin in DEFAULT_PROFILE.scorers), 'VolumeBinding')
+_SCORERS = tuple(plugin.name for plugin in DEFAULT_PROFILE.scorers)
 POINTS: dict[str, tuple[str, ...]] = {
-    'preEnqueue': ('SchedulingGates', 'DefaultPreemption'),
+    'preEnqueue': ('SchedulingGates', 'DynamicResources', 'DefaultPreemption'),
     'queueSort': ('PrioritySort',),
     'preFilter': _FILTERS,
     'filter': _FILTERS,
-    'postFilter': ('DefaultPreemption',),
+    'postFilter': ('DynamicResources', 'DefaultPreemption'),
     'preScore': _SCORERS,
     'score': _SCORERS,
-    'reserve': ('VolumeBinding',),
+    'reserve': ('VolumeBinding', 'DynamicResources'),
     'permit': (),
-    'preBind': ('VolumeBinding',),
+    'preBind': ('VolumeBinding', 'DynamicResources'),
     'bind': ('DefaultBinder',),
     'postBind': (),
 }
 """The plugins that may be named at each point. Some, such as NodeName, need no code of their own here."""
-DEFAULTS = {name: 1 for names in POINTS.values() for name in names} | {p.name: p.weight for p in PLUGINS}
-ABSENT = ('DynamicResources', 'NodeDeclaredFeatures', 'GangScheduling', 'EBSLimits', 'GCEPDLimits', 'AzureDiskLimits')
+DEFAULTS = {p.name: p.weight for p in PLUGINS}
+DEFAULTS |= {name: 1 for names in POINTS.values() for name in names if name not in DEFAULTS}
+ABSENT = ('GangScheduling', 'EBSLimits', 'GCEPDLimits', 'AzureDiskLimits')
 """Plugins that upstream has or had, but this scheduler lacks. A file may disable them."""
 
 
@@ -76,6 +77,7 @@ def check_points(sets: dict[str, PluginSet]) -> dict[str, PluginSet]:
     for point in ('queueSort', 'bind'):
         if not enabled_at(point, sets):
             raise ValueError(f'{POINTS[point][0]} must be enabled at {point}')
-    if 'VolumeBinding' in enabled_at('filter', sets) and not all(enabled_at(p, sets) for p in ('reserve', 'preBind')):
+    filters, *later = ('VolumeBinding' in enabled_at(point, sets) for point in ('filter', 'reserve', 'preBind'))
+    if filters and not all(later):
         raise ValueError('VolumeBinding is enabled at filter, so it must be enabled at reserve and preBind')
     return sets

@@ -5,6 +5,8 @@ from __future__ import annotations
 from kcontrol.scheduler.framework import Plugin, Policy, Profile
 from kcontrol.scheduler.plugins import (
     allocation,
+    devices,
+    features,
     images,
     nodeaffinity,
     podaffinity,
@@ -28,12 +30,14 @@ PLUGINS: tuple[Plugin, ...] = (
     resources.plugin(),
     volumerestrictions.PLUGIN,
     volumelimits.PLUGIN,
-    volumes.PLUGIN,
+    volumes.plugin(),
     volumezone.PLUGIN,
     spread.plugin(),
     podaffinity.plugin(),
+    devices.plugin(),
     allocation.balanced(),
     images.PLUGIN,
+    features.PLUGIN,
 )
 DEFAULT_PROFILE = Profile({p.name: p for p in PLUGINS if p.filter}, [p for p in PLUGINS if p.score or p.score_loads])
 DEFAULT_POLICY = Policy({DEFAULT_SCHEDULER: DEFAULT_PROFILE})

@@ -54,16 +54,22 @@ def capacity_ratio(weights: Weights, shape: Sequence[tuple[int, int]]) -> LoadSc
 
     `shape` maps a utilization in per cent to a score from 0 to 10. Resources that score 0 do not count.
     """
-    points = [(utilization, score * MAX_SCORE // 10) for utilization, score in shape]
-    curve = [points[0][1]] * (points[0][0] + 1)
-    for (x0, y0), (x1, y1) in pairwise([*points, (101, points[-1][1])]):
-        curve += [y0 + int((y1 - y0) * step / (x1 - x0)) for step in range(1, x1 - x0 + 1)]
+    curve = curve_of(shape)
 
     def score(pod: PodInfo, load: Load) -> int:
         scores = [(y, w) for used, total, w in _usage(pod, load, weights) if (y := curve[used * 100 // total])]
         return int(_mean(scores) + 0.5)
 
     return _each(score)
+
+
+def curve_of(shape: Sequence[tuple[int, int]]) -> list[int]:
+    """The score for each utilization from 0 to 100, on straight lines between the points of a shape."""
+    points = [(utilization, score * MAX_SCORE // 10) for utilization, score in shape]
+    curve = [points[0][1]] * (points[0][0] + 1)
+    for (x0, y0), (x1, y1) in pairwise([*points, (101, points[-1][1])]):
+        curve += [y0 + int((y1 - y0) * step / (x1 - x0)) for step in range(1, x1 - x0 + 1)]
+    return curve
 
 
 def balanced(resources: Sequence[str] = (CPU, MEMORY)) -> Plugin:

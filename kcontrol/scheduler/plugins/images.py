@@ -20,9 +20,11 @@ BYTES_MIN, CONTAINER_BYTES_MAX = 23 * 2**20, 1_000 * 2**20
 def prefer_present(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
     spec, table = pod.obj['spec'], cache.table
     containers = [*(spec.get('initContainers') or ()), *(spec.get('containers') or ())]
+    images = [container.get('image') or '' for container in containers]
+    if 'volumes' in spec and cache.gates.is_open('image volumes count for image locality'):
+        images += (volume['image'].get('reference') or '' for volume in spec['volumes'] if 'image' in volume)
     sums = {0: nodes}
-    for container in containers:
-        image = container.get('image') or ''
+    for image in images:
         name = image if image.rfind(':') > image.rfind('/') else f'{image}:latest'
         if having := table.images.having(name):
             share = having.bit_count() / len(table.by_slot)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from functools import lru_cache, partial
 
 from kcontrol.scheduler.cache import Cache
@@ -28,19 +29,24 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
 
     def check_room(pod: PodInfo, cache: Cache) -> Filter:
         requests, table = wanted(pod), cache.table
+        backed = cache.devices.backed(pod) if pod.wants_devices else ()
+        final = cache.gates.is_open('preemption skips nodes that are too small')
         groups = {_FITS: table.all}
         for name, amount in requests.items():
             if short := table.free.below(name, amount, table.all):
-                groups = refine(groups, {_lack(name): short}, _both)
+                if name in backed:
+                    short ^= table.allocatable.below(name, 1, short)
+                small = table.allocatable.below(name, amount, short) if final else 0
+                groups = refine(groups, {_lack(name, small=True): small} | {_lack(name): short}, _both)
         groups.pop(_FITS, None)
-        return Filter(groups, partial(_shortage, requests))
+        return Filter(groups, partial(_shortage, requests, backed, final))
 
     def has_room(pod: PodInfo, node: NodeInfo, cache: Cache) -> bool:
         """Whether the node has room for the pod now or after a preemption. A nominated pod has had its preemption."""
-        requests = wanted(pod)
-        if _shortage(requests, node) is None:
+        requests, backed = wanted(pod), cache.devices.backed(pod) if pod.wants_devices else ()
+        if (shortage := _shortage(requests, backed, True, node)) is None:
             return True
-        large_enough = all(amount <= node.allocatable.get(name, 0) for name, amount in requests.items())
+        large_enough = not shortage.helpless and PODS in node.allocatable
         return large_enough and not pod.nominated and bool(cache.table.with_pods_below(pod.priority) >> node.slot & 1)
 
     def left_room(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
@@ -50,23 +56,29 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         Happening.NODE_ADD: has_room,
         Happening.NODE_ALLOCATABLE: has_room,
         Happening.POD_DELETE: left_room,
+        Happening.DEVICE_CLASS: lambda pod, _subject, _cache: pod.wants_devices,
     }
     return Plugin('NodeResourcesFit', check_room, score_loads=score or least_allocated(), hints=hints)
 
 
-def _shortage(requests: Amounts, node: NodeInfo) -> Rejection | None:
+def _shortage(requests: Amounts, backed: Container[str], final: bool, node: NodeInfo) -> Rejection | None:
+    """What a node lacks. Devices stand in for a `backed` resource that it does not have at all.
+
+    If `final`, a request beyond the node's size is helpless.
+    """
     found = None
     for name, amount in requests.items():
-        if amount > node.allocatable.get(name, 0) - node.used.get(name, 0):
-            lack = _lack(name)
+        total = node.allocatable.get(name, 0)
+        if amount > total - node.used.get(name, 0) and (total or name not in backed):
+            lack = _lack(name, small=final and amount > total)
             found = _both(found, lack) if found else lack
     return found
 
 
 @lru_cache(64)
-def _lack(resource: str) -> Rejection:
-    return Rejection(('Too many pods' if resource == PODS else f'Insufficient {resource}',))
+def _lack(resource: str, *, small: bool = False) -> Rejection:
+    return Rejection(('Too many pods',)) if resource == PODS else Rejection((f'Insufficient {resource}',), small)
 
 
 def _both(one: Rejection, other: Rejection) -> Rejection:
-    return Rejection(one.reasons + other.reasons)
+    return Rejection(one.reasons + other.reasons, one.helpless or other.helpless)

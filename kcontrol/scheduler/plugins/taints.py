@@ -20,13 +20,16 @@ from kcontrol.scheduler.terms import (
 SOFT = 'PreferNoSchedule'
 
 
-def untolerated(pod: PodInfo, table: NodeTable) -> dict[Rejection, NodeSet]:
-    """The nodes that keep the pod off, by their first such taint."""
-    return {
-        Rejection((f'node(s) had untolerated taint {{{label[0]}: {label[1]}}}',), helpless=True): nodes
-        for label, nodes in regroup(table.taints, partial(_first_barrier, pod)).items()
-        if label
-    }
+def untolerated(pod: PodInfo, table: NodeTable, *, named: bool = True) -> dict[Rejection, NodeSet]:
+    """The nodes that keep the pod off, by their first such taint. Unless it is `named`, only `kctl why` learns it."""
+    found = {}
+    for label, nodes in regroup(table.taints, partial(_first_barrier, pod)).items():
+        if label:
+            text = f'node(s) had untolerated taint {{{label[0]}: {label[1]}}}'
+            found[Rejection((text if named else 'node(s) had untolerated taint(s)',), helpless=True, detail=text)] = (
+                nodes
+            )
+    return found
 
 
 def _first_barrier(pod: PodInfo, taints: Iterable[Taint]) -> tuple[str, str] | None:
@@ -34,7 +37,9 @@ def _first_barrier(pod: PodInfo, taints: Iterable[Taint]) -> tuple[str, str] | N
 
 
 def check_taints(pod: PodInfo, cache: Cache) -> Filter | None:
-    return Filter(untolerated(pod, cache.table)) if cache.table.taints else None
+    if not cache.table.taints:
+        return None
+    return Filter(untolerated(pod, cache.table, named=not cache.gates.is_open('the scheduler names no taints')))
 
 
 def prefer_untainted(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:

@@ -1,5 +1,6 @@
 """NodeVolumeLimits: a node takes as many volumes of a CSI driver as its CSINode allows.
 
+A driver with `preventPodSchedulingIfMissing` must be listed there.
 Source: pkg/scheduler/framework/plugins/nodevolumelimits/csi.go. Volumes that are still attached count, too.
 """
 
@@ -22,11 +23,18 @@ Handle = tuple[str, str]
 
 def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
     known = cache.volumes
-    if not pod.claims or not known.csi_nodes or not (wanted := set(_of_pods([pod], known))):
+    if not pod.claims or not (wanted := set(_of_pods([pod], known))):
+        return None
+    names = sorted({driver for driver, _ in wanted})
+    required = [name for name in names if get_path(known.drivers.get(name) or {}, 'spec.preventPodSchedulingIfMissing')]
+    if not known.csi_nodes and not required:
         return None
 
     def check(node: NodeInfo) -> Rejection | None:
         drivers = get_path(known.csi_nodes.get(node.name) or {}, 'spec.drivers') or ()
+        for name in required:
+            if all(driver['name'] != name for driver in drivers):
+                return Rejection((f'{name} CSI driver is not installed on the node',))
         limits = {d['name']: count for d in drivers if (count := get_path(d, 'allocatable.count')) is not None}
         if not limits:
             return None

@@ -18,6 +18,9 @@ DISK_TAKEN = Rejection(('node(s) had no available disk',))
 CLAIM_TAKEN = Rejection(
     ('node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode',)
 )
+CLAIM_IN_USE = Rejection((
+    'node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod',
+))  # fmt: skip
 DISKS = {
     'gcePersistentDisk': ('pdName',),
     'awsElasticBlockStore': ('volumeID',),
@@ -39,13 +42,14 @@ def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:
         return any(name in claims for p in node.pods.values() if p.namespace == pod.namespace for name, _ in p.claims)
 
     holders = {name for name, node in cache.nodes.items() if claims and holds_claim(node)}
+    taken = CLAIM_IN_USE if cache.gates.is_open('the scheduler calls a ReadWriteOncePod claim in use') else CLAIM_TAKEN
 
     def check(node: NodeInfo) -> Rejection | None:
         for disk, shared in disks:
             if any(other == disk and not (shared and too) for p in node.pods.values() for other, too in _disks(p)):
                 return DISK_TAKEN
         # Preemption passes the node without its victims, so `holders` counts only for the other nodes.
-        return CLAIM_TAKEN if holders - {node.name} or holds_claim(node) else None
+        return taken if holders - {node.name} or holds_claim(node) else None
 
     return Filter(check=check, undecided=cache.table.all)
 

@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection, always
+from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection, Scores, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.nodeset import NodeSet, members
+from kcontrol.scheduler.plugins.allocation import curve_of
 from kcontrol.scheduler.podinfo import PodInfo
+
+NAME = 'VolumeBinding'
+MOST_FREE = ((0, 10), (100, 0))
+"""The default shape: the less of a node's storage the claims would use, the higher its score."""
 
 
 def check_volumes(pod: PodInfo, cache: Cache) -> Filter | str | None:
@@ -32,4 +40,21 @@ HINTS: dict[Happening, Hint] = {
     Happening.STORAGE: always,
     Happening.CLAIM: is_own_claim,
 }
-PLUGIN = Plugin('VolumeBinding', check_volumes, hints=HINTS)
+
+
+def plugin(shape: Sequence[tuple[int, int]] = MOST_FREE) -> Plugin:
+    """The VolumeBinding plugin. `shape` maps the used share of storage, in per cent, to a score from 0 to 10."""
+    curve = curve_of(shape)
+
+    def prefer_room(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
+        if not pod.claims or not cache.gates.is_open('StorageCapacityScoring') or cache.volumes.obstacle(pod):
+            return None
+        needs = cache.volumes.needs(pod)
+        scores: dict[int, NodeSet] = {}
+        for node in members(nodes if needs.delayed else 0, cache.table.by_slot):
+            each = [curve[min(100, asked * 100 // room) if room else 100] for asked, room in needs.shares(node)]
+            score = int(sum(each) / len(each) + 0.5) if each else 0
+            scores[score] = scores.get(score, 0) | 1 << node.slot
+        return scores or None
+
+    return Plugin(NAME, check_volumes, prefer_room, hints=HINTS)

@@ -8,9 +8,13 @@ from typing import Any
 
 import pytest
 
+from kcontrol.scheduler.config.file import parse_policy
 from kcontrol.scheduler.core import Bind, Core, Failure
+from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import PodInfo, parse_pod
+from kcore import goyaml
+from kcore.features.gates import gates_of
 from kcore.meta.objects import Obj
 
 
@@ -49,9 +53,15 @@ def make_pod(name: str, *, cpu: str = '', memory: str = '', labels: Obj | None =
 class Bench:
     """A scheduler core with its clock and a record of its decisions."""
 
-    def __init__(self, seed: int = 1) -> None:
+    def __init__(self, seed: int = 1, release: str = '') -> None:
         self.now = 1_000.0
-        self.core = Core(DEFAULT_POLICY, random.Random(seed), lambda: self.now)
+        self._profiles = dict(DEFAULT_POLICY.profiles)
+        self.core = Core(Policy(self._profiles), random.Random(seed), lambda: self.now, gates=gates_of(release))
+
+    def configure(self, text: str) -> None:
+        """Use the profiles of a configuration, which is given without its head."""
+        head = {'apiVersion': 'kubescheduler.config.k8s.io/v1', 'kind': 'KubeSchedulerConfiguration'}
+        self._profiles |= parse_policy(head | goyaml.load(text)).profiles
 
     def nodes(self, *objs: Obj) -> None:
         for obj in objs:
@@ -84,8 +94,12 @@ class Bench:
 
 
 @pytest.fixture
-def bench() -> Bench:
-    return Bench()
+def bench(request: pytest.FixtureRequest) -> Bench:
+    return Bench(release=getattr(request, 'param', ''))
+
+
+in_the_words_of_1_33 = pytest.mark.parametrize('bench', ['1.33'], indirect=True)
+"""Marks a test of a message that later releases word differently. test_releases.py has those."""
 
 
 @pytest.fixture
@@ -109,7 +123,7 @@ def verdict() -> Callable[[Obj, Obj, list[Obj]], tuple[str, ...]]:
     """Reasons for which a pod does not fit one node that carries the given pods; empty when it fits."""
 
     def measure(wanted: Obj, on: Obj, present: list[Obj]) -> tuple[str, ...]:
-        bench = Bench()
+        bench = Bench(release='1.33')  # later releases do not name the taint
         bench.nodes(on)
         for other in present:
             bench.core.cache.add(parse_pod(other).at(on['metadata']['name']))

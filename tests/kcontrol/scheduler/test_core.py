@@ -12,8 +12,10 @@ from kcontrol.scheduler.attempt import sample_size
 from kcontrol.scheduler.core import ASSUMPTION_S, Bind, Core, Failure
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import parse_pod
+from tests.kcontrol.scheduler.conftest import in_the_words_of_1_33
 
 
+@in_the_words_of_1_33
 def test_a_scheduling_failure_message_counts_the_reasons_over_all_nodes(bench, node, pod):
     taints = [{'key': 'node-role', 'value': 'cp', 'effect': 'NoSchedule'}]
     bench.nodes(node('a', cpu='1'), node('b', taints=taints), node('c', taints=taints))

@@ -9,6 +9,7 @@ import pytest
 
 from kclient.errors import Conflict, Invalid, NotFound, Unavailable, failure
 from kclient.model import ObjectList, WatchEvent
+from kclient.release import Release
 from kcontrol.metrics import Metrics
 from kcontrol.scheduler.cycle import BindingsFirst, run_scheduler
 from kcontrol.volumes import COMPLETED
@@ -22,7 +23,7 @@ class Api:
     """As much of `kclient.api.Client` as the scheduler uses, over dictionaries."""
 
     def __init__(self) -> None:
-        self.env = Env.real(1)
+        self.env, self.release = Env.real(1), Release()
         self.objects: dict[str, dict[str, Obj]] = defaultdict(dict)
         self.revision = 0
         self.watchers: list[tuple[str, asyncio.Queue[WatchEvent]]] = []

@@ -7,6 +7,7 @@ import pytest
 from kcontrol.scheduler.core import Failure
 from kcontrol.scheduler.podinfo import parse_pod
 from kcontrol.scheduler.preemption import Candidate, cheapest, parse_budget, split_by_budget
+from tests.kcontrol.scheduler.conftest import in_the_words_of_1_33
 
 HOST = 'kubernetes.io/hostname'
 
@@ -15,6 +16,7 @@ def names(failure):
     return {v.name for v in failure.victims}
 
 
+@in_the_words_of_1_33
 def test_the_fewest_and_least_important_pods_are_preempted(bench, node, pod):
     bench.nodes(node('n', cpu='4'))
     bench.pods(
@@ -46,6 +48,7 @@ def test_pods_of_equal_or_higher_priority_are_not_preempted(bench, node, pod):
     )
 
 
+@in_the_words_of_1_33
 def test_preemption_says_why_it_helps_on_no_node(bench, node, pod):
     bench.nodes(node('tainted', taints=[{'key': 'k', 'effect': 'NoSchedule'}]), node('small', cpu='1'))
     bench.pods(pod('low', cpu='1', nodeName='tainted'), pod('other', cpu='1', nodeName='small'))

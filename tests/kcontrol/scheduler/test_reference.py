@@ -6,6 +6,12 @@ from kcontrol.scheduler import table, tally
 from kcontrol.scheduler.plugins import DEFAULT_PROFILE
 from tests.kcontrol.scheduler.reference.compare import compare
 
+NOT_MODELLED = {
+    'rejected by DynamicResources', 'ranked by DynamicResources', 'rejected by NodeDeclaredFeatures',
+    'ranked by VolumeBinding',
+}  # fmt: skip
+"""These have their own tests, in test_devices.py and test_releases.py."""
+
 
 @pytest.mark.parametrize('cramped', [False, True])
 def test_decisions_agree_with_the_reference_and_no_schedulable_pod_stays_parked(cramped, monkeypatch):
@@ -17,4 +23,4 @@ def test_decisions_agree_with_the_reference_and_no_schedulable_pod_stays_parked(
     situations = ['bound', 'bound after waiting', 'preempted', 'unschedulable', 'parked']
     situations += [f'rejected by {name}' for name in DEFAULT_PROFILE.filters]
     situations += [f'ranked by {plugin.name}' for plugin in DEFAULT_PROFILE.scorers]
-    assert [situation for situation in situations if seen[situation] < 3] == []
+    assert {situation for situation in situations if seen[situation] < 3} == NOT_MODELLED

@@ -9,6 +9,7 @@ import pytest
 from kcontrol.scheduler.core import Bind, BindVolumes, Failure
 from kcontrol.scheduler.nodeinfo import REGION, ZONE
 from kcontrol.volumes import COMPLETED, SELECTED_NODE, claim_ref
+from tests.kcontrol.scheduler.conftest import in_the_words_of_1_33
 
 UNHELPFUL = 'preemption: 0/2 nodes are available: 2 Preemption is not helpful for scheduling.'
 
@@ -69,6 +70,7 @@ def world(bench, node):
          'persistentvolumeclaim "c" bound to non-existent persistentvolume "v"'),
     ],
 )  # fmt: skip
+@in_the_words_of_1_33
 def test_a_claim_problem_that_affects_all_nodes_is_reported_without_node_counts(world, pod, given, text):
     world.add(*given)
     message = world.failure(pod('p', volumes=uses('c'))).message
@@ -239,6 +241,7 @@ def test_a_node_takes_as_many_volumes_as_its_driver_allows(world, pod):
     assert world.run() == {'p': 'a'}
 
 
+@in_the_words_of_1_33
 def test_a_read_write_once_pod_claim_admits_one_pod_which_can_be_preempted(world, pod):
     single = claim('c', volume='v')
     single['spec']['accessModes'] = ['ReadWriteOncePod']

@@ -1,0 +1,86 @@
+"""What follows when no node fits a pod: a claim to release, pods to preempt, and the message that reports it.
+
+Source: pkg/scheduler/schedule_one.go; the PostFilter steps of DynamicResources and DefaultPreemption.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kcontrol.scheduler.attempt import Attempt, Refusal
+from kcontrol.scheduler.devices import Needs
+from kcontrol.scheduler.plugins import devices
+from kcontrol.scheduler.podinfo import PodInfo
+from kcontrol.scheduler.preemption import Budget, Candidate, ineligible, preempt
+from kcore.meta.objects import Obj, status_of
+
+NO_NODES = 'no nodes available to schedule pods'
+UNSCHEDULABLE, ERROR = 'Unschedulable', 'SchedulerError'
+
+
+class Failure(NamedTuple):
+    """The decision that no node fits. The caller reports it, and evicts any `victims` to make room on `nominated`.
+
+    `outranked` are pods of lower priority that waited for room there. Their status must say that their nomination is
+    over.
+    """
+
+    pod: PodInfo
+    message: str
+    nominated: str = ''
+    victims: tuple[PodInfo, ...] = ()
+    outranked: tuple[PodInfo, ...] = ()
+    reason: str = UNSCHEDULABLE
+    released: Obj | None = None
+    """A claim that keeps the pod from all nodes. The caller deallocates it, or deletes that of extended resources."""
+    was_placed: bool = False
+    """Whether the pod had been given a node, which its status may still name."""
+
+
+def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) -> tuple[Failure, list[Refusal]]:
+    """The failure of an attempt, and the refusals whose end could change it."""
+    pod, gates = attempt.pod, attempt.cache.gates
+    if attempt.error:
+        return Failure(pod, attempt.error, reason=ERROR), []
+    if not (refusals := attempt.refusals()):
+        return Failure(pod, NO_NODES), []
+    message, notes, released = attempt.message(refusals), [], None
+    if attempt.profile.deallocates and gates.is_open('DynamicResourceAllocation'):
+        if attempt.obstacle and devices.NAME not in attempt.filters:  # upstream's plugin then misses its own state
+            return Failure(pod, f'{message} not found'), refusals
+        note, released = _release(attempt, refusals)
+        notes = [note] if released or gates.is_open('the scheduler reports that it released no claim') else []
+    failure = Failure(pod, '', released=released)
+    if not attempt.profile.preempts:
+        pass
+    elif why := ineligible(attempt, refusals):
+        notes.append(f'preemption: {why}')
+        failure = failure._replace(nominated=pod.nominated)
+    elif isinstance(room := preempt(attempt, refusals, budgets, rng), Candidate):
+        found = f'found a potential placement for pod on node {room.node}, preempting {len(room.victims)} victims'
+        notes = [f'preemption: {found}'] if gates.is_open('the scheduler reports where it preempts') else []
+        waiting = attempt.cache.nominated.get(room.node, {}).values()
+        outranked = tuple(other for other in waiting if other.priority < pod.priority)
+        failure = failure._replace(nominated=room.node, victims=room.victims, outranked=outranked)
+    else:
+        notes.append(f'preemption: {attempt.message(room)}')
+        refusals += room
+    return failure._replace(message=f'{message} {", ".join(notes)}' if notes else message), refusals
+
+
+def _release(attempt: Attempt, refusals: Sequence[Refusal]) -> tuple[str, Obj | None]:
+    """A claim that no other pod uses and whose allocation is in the way, and the words for that."""
+    pod, cache = attempt.pod, attempt.cache
+    needs = cache.devices.needs(pod) if pod.wants_devices else None
+    if not isinstance(needs, Needs):
+        return 'no new claims to deallocate', None
+    barred = sum(refusal.nodes for refusal in refusals if refusal.rejection == devices.UNAVAILABLE)
+    for claim in needs.allocated:
+        users = {one['uid'] for one in status_of(claim).get('reservedFor') or ()}
+        if users <= {pod.uid} and barred & devices.out_of_reach(claim, cache):
+            return 'deallocation of ResourceClaim completed', claim
+    if needs.leftovers:
+        return 'deletion of ResourceClaim completed', needs.leftovers[0]
+    return 'still not schedulable', None

@@ -1,0 +1,106 @@
+"""DynamicResources: a pod runs where its allocated claims are, and where devices for its other claims are free."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import reduce
+from operator import or_
+
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.devices import LOOKS_MAX, Needs, Outcome
+from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Hint, Plugin, Rejection, Scores, always
+from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.nodeset import NodeSet, regroup
+from kcontrol.scheduler.plugins.nodeaffinity import admitted
+from kcontrol.scheduler.podinfo import PodInfo
+from kcontrol.scheduler.terms import REQUIRED, parse_node_rules
+from kcore.allocator.results import binding_failure, unmet_conditions
+from kcore.meta.devices import claim_name, claim_names, is_made_for
+from kcore.meta.objects import Obj, get_path, key_of, name_of, namespace_of, spec_of
+
+NAME = 'DynamicResources'
+UNAVAILABLE = Rejection(('resourceclaim not available on the node',), helpless=True)
+LEFTOVER = Rejection(('cannot schedule extended resource claim',), helpless=True)
+
+
+def plugin(looks: float = LOOKS_MAX) -> Plugin:
+    """The DynamicResources plugin. `looks` limits the search on one node."""
+
+    def check_devices(pod: PodInfo, cache: Cache) -> Filter | str | None:
+        needs = cache.devices.needs(pod, looks) if pod.wants_devices else None
+        if not isinstance(needs, Needs):
+            return needs
+        everywhere = cache.table.all
+        if needs.leftovers:
+            return Filter({LEFTOVER: everywhere})
+        away = reduce(or_, (out_of_reach(claim, cache) for claim in needs.allocated), 0)
+
+        def check(node: NodeInfo) -> Rejection | None:
+            outcome = needs.outcome(node)
+            return _rejection(outcome) if outcome.refusal else UNAVAILABLE if away >> node.slot & 1 else None
+
+        known = sum(needs.outcomes.values())
+        rejected = {_rejection(outcome): nodes for outcome, nodes in needs.outcomes.items() if outcome.refusal}
+        return Filter(rejected | {UNAVAILABLE: away & known}, check, undecided=everywhere ^ known)
+
+    def prefer_early_alternatives(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
+        if not pod.wants_devices or not cache.gates.is_open('nodes are scored by their device alternatives'):
+            return None
+        if not isinstance(needs := cache.devices.needs(pod, looks), Needs):
+            return None
+        base = needs.settled_score
+        sums = regroup(
+            {one: both for one, known in needs.outcomes.items() if (both := known & nodes)},
+            lambda one: base + one.score,
+        )
+        most = max(sums, default=0)
+        return regroup(sums, lambda total: MAX_SCORE * total // most) if most else None
+
+    return Plugin(NAME, check_devices, prefer_early_alternatives, weight=2, hints=_HINTS)
+
+
+def _rejection(outcome: Outcome) -> Rejection:
+    return Rejection(
+        (outcome.refusal,),
+        helpless=True,
+        detail='an error ends the allocation' if outcome.error else '',
+        error=outcome.error,
+        transient=outcome.unfinished,
+    )
+
+
+def out_of_reach(claim: Obj, cache: Cache) -> NodeSet:
+    """The nodes on which an allocated claim cannot be used. That is all of them if its devices have failed to bind."""
+    table = cache.table
+    if binding_failure(claim) or (key_of(claim) in cache.devices.expired and unmet_conditions(claim)):
+        return table.all
+    selector = get_path(claim, 'status.allocation.nodeSelector')
+    return table.all ^ admitted(parse_node_rules(None, {REQUIRED: selector}), table)
+
+
+def waits_for(pod: PodInfo, cache: Cache) -> Mapping[Happening, Hint] | None:
+    """The changes that a pod needs before it is tried at all; None if it can be tried. Its own changes always count."""
+    devices, entries = cache.devices, spec_of(pod.obj).get('resourceClaims') or ()
+    if devices.load is not None and (entries or cache.gates.is_open('DRAExtendedResource')):
+        devices.load()
+        return {Happening.DEVICE_CLASS: always}
+    if devices.claims_of(pod) is not None:
+        return None
+    is_named = all(claim_name(pod.obj, entry) is not None for entry in entries)
+    return {Happening.DEVICE_CLAIM: _is_own_claim} if is_named else {}
+
+
+def _is_own_claim(pod: PodInfo, claim: Obj, _cache: Cache) -> bool:
+    return namespace_of(claim) == pod.namespace and (
+        name_of(claim) in claim_names(pod.obj) or is_made_for(claim, pod.obj)
+    )
+
+
+_HINTS: dict[Happening, Hint] = {
+    Happening.NODE_ADD: always,
+    Happening.NODE_LABELS: always,
+    Happening.NODE_ALLOCATABLE: always,
+    Happening.DEVICES: always,
+    Happening.DEVICE_CLASS: always,
+    Happening.DEVICE_CLAIM: _is_own_claim,
+}
