@@ -30,11 +30,15 @@ class Reader:
         self._user, self._authz, self._cache, self.history = user, authz, cache, history
         self.resources = {key_prefix(k.resource): k.resource for k in catalog if 'watch' in k.verbs and not k.alias}
         """The stored resources, by the prefix of their keys."""
+        self.gates = catalog.gates
         self.now = history.recorder.now()
         self.denied: dict[str, None] = {}
         """What the user was not allowed to read, for example `list nodes`."""
         self._decisions: dict[tuple[Ref, str], bool] = {}
         self._births: dict[str, int] = {}
+
+    def serves(self, resource: Resource) -> bool:
+        return key_prefix(resource) in self.resources
 
     def ref(self, key: str) -> Ref | None:
         """The object that a store key names; None unless it belongs to a served resource."""

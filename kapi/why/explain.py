@@ -7,7 +7,7 @@ from collections.abc import Callable
 from kapi.errors import NotFound, Unavailable
 from kapi.history.changes import Change, Ref
 from kapi.history.records import FOREVER, micros, time_text
-from kapi.why import claims, generic, infrastructure, pods, refusals, routes, services, workloads
+from kapi.why import claims, devices, generic, infrastructure, pods, refusals, routes, services, workloads
 from kapi.why.chains import chains, deletion_chain
 from kapi.why.findings import SEVERITIES, Finding, Findings, ago, listed
 from kapi.why.inquiry import Inquiry
@@ -20,6 +20,7 @@ RULES: dict[str, Callable[[Inquiry, Ref, Obj], Findings]] = {
     'pods': pods.pod,
     'nodes': infrastructure.node,
     'persistentvolumeclaims': claims.claim,
+    'resourceclaims.resource.k8s.io': devices.claim,
     'poddisruptionbudgets.policy': infrastructure.budget,
     'services': services.service,
     'ingresses.networking.k8s.io': routes.ingress,

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from kapi.history.changes import Ref
 from kapi.history.milestones import container_statuses, eviction_of
-from kapi.why import claims, generic, infrastructure, machine, policies
+from kapi.why import claims, devices, generic, infrastructure, machine, policies
 from kapi.why.containers import Container
 from kapi.why.findings import Finding, Findings, counted, events_of
 from kapi.why.inquiry import Inquiry
@@ -136,8 +136,14 @@ async def _without_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
                     yield finding
         elif await reader.is_missing(claim):
             yield _missing(ref, claim, 'Create the claim')
+    waits = [finding async for finding in devices.of_pod(reader, ref, obj)]
+    for finding in waits:
+        yield finding
     verdict = await unscheduled(reader, ref, obj)
-    if provisioning and verdict.reason == 'NotScheduled':
+    is_quiet = verdict.reason in {'NotScheduled', 'Preempting'}  # a pod that waits to be bound is nominated, too
+    if waits and is_quiet:
+        return
+    if provisioning and is_quiet:
         message = 'The scheduler has chosen a node, and waits until the claims of the pod have their volumes.'
         verdict = Finding(ref, 'WaitsForVolume', message, severity='waiting')
     yield verdict

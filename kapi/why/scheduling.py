@@ -20,7 +20,10 @@ from kcore.meta.times import parse_time
 ROWS_MAX = 50
 """The most rows of the verdict table. With more nodes, those with equal verdicts share a row."""
 _CORDON_TAINT = 'node.kubernetes.io/unschedulable'
+_AFTERTHOUGHTS = re.compile(r' preemption:|(?<=\.) (?:no new claims to deallocate|still not schedulable|not found)')
+_TAINT = re.compile(r'untolerated taint \{[^{}]*\}')
 _ADVICE = {
+    'untolerated taint(s)': 'The pod does not tolerate a taint. Those who may list nodes can see which.',
     'Too many pods': 'A node runs its maximum number of pods. Delete pods or add a node.',
     'were unschedulable': 'A node is cordoned. `kctl uncordon NODE` lets it take pods again.',
     'free ports': 'Another pod uses the same hostPort. Remove hostPort and use a Service, or choose another port.',
@@ -34,6 +37,11 @@ _ADVICE = {
     ),
     'persistent volumes to bind': 'Create a PersistentVolume that fits the claim, or use a class with a provisioner.',
     'free storage': 'Request less storage in the claim.',
+    'is not installed on the node': "Run the CSI driver's node plugin on the nodes.",
+    'required features': "The pod uses a feature that is missing in the nodes' status.declaredFeatures.",
+    'allocate all claims': 'One node must have free devices for all claims of the pod, and pass the other filters too.',
+    'resourceclaim not available': 'A claim is allocated on another node. It stays there while other pods use it.',
+    'timed out trying': 'The search for devices is too long. Use fewer requests and constraints in the claims.',
     'no nodes available': 'The cluster has no nodes. `kctl cluster status` shows whether their agents run.',
 }
 
@@ -51,12 +59,22 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     if node := status_of(pod).get('nominatedNodeName'):
         message = f'The pod waits for pods of lower priority to leave {node}.'
         return Finding(ref, 'Preempting', message, severity='waiting')
-    said = condition.get('message', '').partition(' preemption:')[0]
+    said = _AFTERTHOUGHTS.split(condition.get('message', ''))[0]
+    if condition.get('reason') == 'SchedulerError':
+        return Finding(ref, 'SchedulerError', 'The scheduler has met an error, and tries the pod again.', [said])
     remarks = await reader.remarks(ref, 'verdicts', micros(parse_time(meta(pod)['creationTimestamp'])))
     per_node = re.search(r'available: \d', said)
-    verdicts = Verdict.parse_all(remarks[0].value.decode()) if remarks and per_node else []
-    reasons = ', '.join([said, *(reason for verdict in verdicts for reason in verdict.filters.values())])
-    table = _table(verdicts, named=await reader.may(Ref(NODES)))
+    text, named = remarks[0].value.decode() if remarks and per_node else '', await reader.may(Ref(NODES))
+    if not named and reader.gates.is_open('the scheduler names no taints'):
+        text = _TAINT.sub('untolerated taint(s)', text)
+    verdicts = Verdict.parse_all(text) if text else []
+    reasons = ', '.join(
+        [
+            said.replace('taint(s)', '') if named and verdicts else said,
+            *(reason for verdict in verdicts for reason in verdict.filters.values()),
+        ]
+    )
+    table = _table(verdicts, named=named)
     advice = await _advice(reader, pod, reasons)
     return Finding(ref, 'Unschedulable', 'The pod is Pending because no node can run it.', [said], advice, table=table)
 

@@ -164,7 +164,9 @@ async def test_the_table_has_every_filter_and_names_nodes_only_to_those_who_may_
     await cluster.set_up(pod(resources={'requests': {'cpu': '9'}}))
     row = 'ok untolerated taint {gpu: a} Insufficient cpu'
     await cluster.says('pod/x', f'node-1 {row} node-2 unschedulable', 'taint node NODE gpu-', 'kctl uncordon')
+    row = row.replace(' {gpu: a}', '(s)')  # the scheduler's own message does not name it either
     text = await cluster.says('pod/x', f'1 node {row}', 'may not list nodes', headers={'Impersonate-User': 'eve'})
+    assert 'gpu' not in text
     assert 'node-1' not in text
 
 
