@@ -253,10 +253,12 @@ def _closed(kind: str, gates: Gates) -> dict[str, list[Steps]]:
 def _tree(kind: str, gates: Gates) -> Tree:
     """All gated paths of a kind, so that one walk clears an object that has none."""
     tree: Tree = {}
-    for path in (path for paths in _closed(kind, gates).values() for path in paths):
+    for path in sorted((path for paths in _closed(kind, gates).values() for path in paths), key=len, reverse=True):
         level = [tree]
         for keys in path:
             level = [node.setdefault(key, {}) for node in level for key in keys]
+        for leaf in level:
+            leaf.clear()  # a gated field may hold the fields of other gates
     return tree
 
 

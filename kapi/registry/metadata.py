@@ -16,6 +16,7 @@ from kapi.registry.broken import complaints, forbidden, invalid, required, too_l
 from kapi.registry.kind import Kind
 from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
 from kapi.registry.strategy import Invalid
+from kapi.registry.wording import worded
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.managers import are_entries
@@ -119,7 +120,7 @@ def check_version(kind: Kind, new: Obj, old: Obj) -> None:
             raise Conflict.of(r, stored['name'], MODIFIED)
     elif not kind.strategy.unconditional_update:
         missing = Invalid('metadata.resourceVersion', 'Invalid value: 0x0: must be specified for an update')
-        raise InvalidObject(r.plural, r.group, stored['name'], [missing])
+        raise InvalidObject(r.plural, r.group, stored['name'], [worded(missing, kind.strategy.gates)])
 
 
 def check_uid(resource: Resource, wanted: Obj, stored: Obj | None) -> None:

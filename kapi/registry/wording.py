@@ -18,6 +18,7 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
         *((rf'ownerReferences\.{key}$', f'{key} must not', 'must not') for key in ('kind', 'name', 'uid')),
         (r'conditions\[\d+]\.(lastTransitionTime|reason)$', ': must be set', ''),
         (r'conditions\[\d+]\.type$', ': must not be empty', ''),
+        ('resourceVersion$', '0x0', '0'),
         (r'os\.name$', ': cannot be empty', ''),
         ('ost(Network|PID|IPC)$', '`pod.Spec.HostUsers`', '`hostUsers`'),
         (r'searches\[\d+]$', rf'{_LABEL}(\.{_LABEL})*', rf'{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*'),

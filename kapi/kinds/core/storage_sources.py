@@ -214,7 +214,7 @@ def _azure_disk(source: Field) -> None:
         source['diskURI'].unsupported(
             '/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}'
             if managed
-            else 'https://{account-name}.blob.windows.net/{container-name}/{disk-name}.vhd'
+            else 'https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd'
         )
 
 

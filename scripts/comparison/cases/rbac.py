@@ -70,7 +70,7 @@ def reviews_give_a_reason(api: Session) -> None:
     for question in questions:
         api.create(_review(user='u', resourceAttributes={'namespace': api.namespace, **question}))
     for groups in (['system:authenticated'], ['system:unauthenticated'], ['system:masters']):
-        for path in ('/api', '/healthz', '/metrics'):
+        for path in ('/api', '/openapi', '/metrics'):  # two roles allow /healthz, and upstream names either
             api.create(_review(groups=groups, nonResourceAttributes={'verb': 'get', 'path': path}))
     for spec in ({}, {'user': 'u'}, {'user': 'u', 'resourceAttributes': {}, 'nonResourceAttributes': {}}):
         api.create(_review(**spec))

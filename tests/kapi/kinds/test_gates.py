@@ -42,6 +42,12 @@ def test_a_gated_field_is_dropped_unless_the_stored_object_has_it() -> None:
     assert written(GATED, GATED) == GATED
 
 
+def test_a_gated_field_that_holds_the_field_of_another_gate_is_dropped() -> None:
+    pod = {'kind': 'Pod', 'status': {'containerStatuses': [{'allocatedResourcesStatus': [{'name': 'a'}]}]}}
+    gates.drop_gated(pod, None, OLD)
+    assert pod['status'] == {'containerStatuses': [{}]}
+
+
 def test_a_replica_set_keeps_the_template_of_a_deployment_that_is_older_than_the_gate() -> None:
     assert written(GATED, kind='ReplicaSet') == REST
     assert written(GATED, kind='ReplicaSet', ownerReferences=[{'kind': 'Deployment', 'controller': True}]) == GATED
