@@ -19,6 +19,8 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
         (r'conditions\[\d+]\.(lastTransitionTime|reason)$', ': must be set', ''),
         (r'conditions\[\d+]\.type$', ': must not be empty', ''),
         ('resourceVersion$', '0x0', '0'),
+        ('^<nil>$|-type$', 'Invalid value: "null": ', 'Invalid value: null: '),
+        ('labels$', 'Invalid value: "": `selector`', 'Invalid value: null: `selector`'),
         (r'os\.name$', ': cannot be empty', ''),
         ('ost(Network|PID|IPC)$', '`pod.Spec.HostUsers`', '`hostUsers`'),
         (r'searches\[\d+]$', rf'{_LABEL}(\.{_LABEL})*', rf'{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*'),

@@ -146,6 +146,7 @@ RULES: dict[str, Gate] = {
     # Validation, defaults and warnings.
     'a CronJob defaults the status of pod conditions': Gate(34),
     'a resize may lower a memory limit': Gate(34),
+    'an update of a missing object ignores its uid': Gate(34),
     'AppArmor fields are not copied to annotations': Gate(34),
     'autoscalers must name the group of their target': Gate(34),
     'containers have restart policies': Gate(34),

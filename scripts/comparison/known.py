@@ -22,11 +22,11 @@ class Known:
 KNOWN = (
     Known('A number beyond float64', here='number is infinity'),
     Known('An empty `overhead`', there='^403 .*Pod Overhead set without', here='^201'),
-    Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: runtime.RawExtension[^|]*$', here='^200'),
+    Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: [^|]*immutable$', here='^200'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
     Known(
         'An empty list or map at the root of a schema',
-        there='^422 spec.validation.openAPIV3Schema: Invalid value: apiextensions.JSONSchemaProps',
+        there='^422 spec.validation.openAPIV3Schema: Invalid value: (apiextensions.JSONSchemaProps|{"ID")',
         sent=r'"(enum|allOf|anyOf|oneOf|definitions|patternProperties|x-kubernetes-list-map-keys)":(\[\]|\{\})',
     ),
     Known(

@@ -38,8 +38,10 @@ async def update(ctx: Context, kind: Kind) -> Reply:
     except NotFound:
         # Source: Store.Update in apiserver's registry/generic/registry/store.go.
         stored = next(versions)
-        check_uid(rules.resource, stored, None)
-        if not kind.strategy.create_on_update or ctx.info.subresource:
+        creates = kind.strategy.create_on_update and not ctx.info.subresource
+        if creates or not ctx.server.gates.is_open('an update of a missing object ignores its uid'):
+            check_uid(rules.resource, stored, None)
+        if not creates:
             raise
         await may_create(ctx)
         stored['metadata'].pop('resourceVersion', None)

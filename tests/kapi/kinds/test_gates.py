@@ -88,6 +88,14 @@ async def test_metadata_follows_the_release(serve: Any, release: str, generation
         assert refused.json['message'].endswith(error)
 
 
+@pytest.mark.parametrize(('release', 'code'), [('1.33', 409), ('1.34', 404)])
+async def test_a_put_of_a_missing_object_with_a_uid(serve: Any, release: str, code: int) -> None:
+    async with serve(kubernetes_version=release) as world:
+        api, body = await world.user('admin', 'system:masters'), {'metadata': {'name': 'a', 'uid': 'x'}}
+        assert (await api.put('/api/v1/namespaces/default/configmaps/a', body)).status == code
+        assert (await api.put('/api/v1/namespaces/default/endpoints/a', body)).status == 409
+
+
 @pytest.mark.parametrize('opened', [True, False])
 async def test_pod_level_resources_need_their_gate(serve: Any, opened: bool) -> None:
     async with serve(kubernetes_version='1.33', feature_gates=f'PodLevelResources={opened}') as world:
@@ -102,7 +110,9 @@ async def test_pod_level_resources_need_their_gate(serve: Any, opened: bool) -> 
         assert 'observedGeneration' not in reported.json['status']
 
 
-@pytest.mark.parametrize(('setting', 'why'), [('ImageVolume=true', 'always off'), ('PodLevelResources', 'write')])
+@pytest.mark.parametrize(
+    ('setting', 'why'), [('ContainerStopSignals=true', 'always off'), ('PodLevelResources', 'write')]
+)
 def test_the_flag_refuses_a_gate_that_does_not_work_and_a_missing_value(setting: str, why: str) -> None:
     with pytest.raises(BadSetting, match=why):
         gates_of('1.33', [setting])
