@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import concurrent.futures
 import contextlib
+import json
 import os
 import shutil
 import subprocess
@@ -116,7 +117,9 @@ def run_program(program: Program, kubeconfig: str) -> Outcome:
 
 
 def run_client(name: str, kubeconfig: str) -> list[Outcome]:
-    env = {**os.environ, 'KUBECONFIG': kubeconfig, 'PYTHON': sys.executable}
+    version = subprocess.check_output([KUBECTL, '--kubeconfig', kubeconfig, 'get', '--raw', '/version'])
+    minor = json.loads(version)['minor']
+    env = {**os.environ, 'KUBECONFIG': kubeconfig, 'PYTHON': sys.executable, 'SERVER_MINOR': minor}
     checks = CLIENTS[name] | STREAM_CLIENTS.get(name, {})
     return [Outcome(check, name, *shell(f'$PYTHON - <<"END"\n{code}\nEND', env)) for check, code in checks.items()]
 
@@ -165,13 +168,17 @@ def mark(outcome: Outcome) -> str:
     return {True: '✓', False: '✗', None: f'not run: {outcome.said}'}[outcome.passed]
 
 
+def _client_versions() -> str:
+    return ', '.join(f'{name} {metadata.version(name)}' for name in (*CLIENTS, 'lightkube-models')) + '.'
+
+
 def report(found: Found, versions: Sequence[str]) -> str:
     verbs, clients, examples, programs = found
     lines = [
         '# Compatibility', '',
         '`python scripts/compatibility.py --write` generates the first four sections. '
         'The last two quote `./scripts/twin`.', '',
-        '## kubectl', '', *table(verbs, versions), '', '## Python clients', '',
+        '## kubectl', '', *table(verbs, versions), '', '## Python clients', '', _client_versions(), '',
     ]  # fmt: skip
     lines += ['| client | check | |', '|---|---|---|']
     lines += [f'| {o.subject} | {o.check} | {mark(o)} |' for o in clients]

@@ -183,7 +183,7 @@ assert any(c.metadata.name == name for c in v1.list_namespaced_config_map('defau
 seen = next(iter(watch.Watch().stream(v1.list_namespaced_config_map, 'default', timeout_seconds=10)))
 assert seen['type'] == 'ADDED'
 v1.delete_namespaced_config_map(name, 'default')
-assert client.VersionApi().get_code().minor == '33'
+assert client.VersionApi().get_code().minor == os.environ['SERVER_MINOR']
 """,
         'dynamic client': """
 from kubernetes import client, config, dynamic
@@ -279,6 +279,7 @@ asyncio.run(main())
     },
     'kr8s': {
         'create, get, patch, scale, delete': """
+import os
 import kr8s
 from kr8s.objects import ConfigMap, Pod
 cm = ConfigMap({'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'py-kr8s', 'namespace': 'default'}, 'data': {'a': 'b'}})
@@ -289,7 +290,7 @@ cm.label({'x': 'y'})
 cm.refresh()
 assert cm.labels['x'] == 'y'
 assert [c for c in kr8s.get('configmaps', namespace='default', label_selector={'x': 'y'})]
-assert kr8s.api().version()['minor'] == '33'
+assert kr8s.api().version()['minor'] == os.environ['SERVER_MINOR']
 cm.delete()
 """,
     },

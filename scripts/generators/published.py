@@ -16,9 +16,12 @@ from typing import Any
 
 import orjson
 
+from scripts.generators.schemas import GVK
+
 Json = dict[str, Any]
 TARGET = Path(__file__).parents[2] / 'tests/kapi/server/published'
 _CBOR = frozenset({'application/cbor', 'application/cbor-seq', 'application/apply-patch+cbor'})
+_PATCH = 'io.k8s.apimachinery.pkg.apis.meta.v1.Patch'
 _UNSTABLE = re.compile(r'v\d(alpha|beta)\d')
 
 
@@ -69,8 +72,18 @@ def v2(file: Path) -> Json:
     for holder in (part for item in paths.values() for part in (item, *item.values()) if 'parameters' in part):
         shared = [(p, p.get('$ref', '').removeprefix('#/parameters/')) for p in holder['parameters']]
         holder['parameters'] = [document['parameters'][name] if name else p for p, name in shared]
-    schemas = {name: schema for name, schema in document['definitions'].items() if not _UNSTABLE.search(name)}
-    return {'v2 paths': paths, 'v2 schemas': schemas}
+    return {'v2 paths': paths, 'v2 schemas': _of_stable_kinds(document['definitions'])}
+
+
+def _of_stable_kinds(definitions: Json) -> Json:
+    """The definitions of the stable kinds and of patches, and all that they refer to."""
+    todo = [name for name, schema in definitions.items() if GVK in schema and not _UNSTABLE.search(name)] + [_PATCH]
+    found: Json = {}
+    while todo:
+        if (name := todo.pop()) not in found:
+            found[name] = definitions[name]
+            todo += re.findall('"#/definitions/([^"]+)"', orjson.dumps(found[name]).decode())
+    return found
 
 
 def main() -> None:

@@ -63,12 +63,16 @@ POLICIES = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
 """Kinds that we serve in v1 also in the releases that have them only in an earlier version."""
 ADMISSION = 'k8s.io/api/admissionregistration'
 ALIASES = {'authentication.k8s.io/v1beta1/SelfSubjectReview': 'io.k8s.api.authentication.v1.SelfSubjectReview'}
-STORED = {'apiextensions.k8s.io/v1/CustomResourceDefinition': 'v1beta1'}
+STILL_BETA = {
+    'apiextensions.k8s.io/v1/CustomResourceDefinition': range(100),
+    'storage.k8s.io/v1/VolumeAttributesClass': range(35, 36),
+}
+"""The releases that store a kind as v1beta1 for longer than they must."""
 INTRODUCED = 'k8s:prerelease-lifecycle-gen:introduced'
 LAST_WITH_ITEM_DEFAULTS = 36
 """The last release whose OpenAPI gives the elements of lists and maps a default."""
-LAST_WITHOUT_ENUM = {f'{ADMISSION}/v1.ScopeType': 34}
-"""Until these releases, upstream's generator overlooked that a type is an enumeration."""
+OVERLOOKED_ENUMS = {f'{ADMISSION}/v1.ScopeType': (33, 34), f'{ADMISSION}/v1.ReinvocationPolicyType': (34,)}
+"""The servers of these releases do not list the values of these types."""
 _COLLECTION = re.compile(r'(\[\]|map\[[^]]+\])(.+)')
 
 
@@ -107,7 +111,8 @@ def release(published: Json, source: Source, minor: int) -> Json:
             policies.add(f'{ADMISSION}/v1alpha1.{kind}')
         policies.copy_into(data, 'v1alpha1', 'v1')
     kinds = served_kinds(data['schemas'])
-    return data | {'kinds': kinds | ALIASES, 'stored': STORED | dict(stored_versions(kinds, published, source, minor))}
+    late = {key: 'v1beta1' for key, releases in STILL_BETA.items() if minor in releases}
+    return data | {'kinds': kinds | ALIASES, 'stored': late | dict(stored_versions(kinds, published, source, minor))}
 
 
 def stored_versions(kinds: dict[str, str], published: Json, source: Source, minor: int) -> Iterator[tuple[str, str]]:
@@ -231,7 +236,7 @@ class Derivation:
         if base in SCALARS:
             schema, zero = dict(SCALARS[base][1]), None if omitted else SCALARS[base][2]
             is_enum = named != base and 'enum' in self._source.type(named).markers
-            if is_enum and self._minor > LAST_WITHOUT_ENUM.get(named, 0):
+            if is_enum and self._minor not in OVERLOOKED_ENUMS.get(named, ()):
                 schema['enum'] = sorted(set(self._source.type(named).values))
         elif collection := _COLLECTION.fullmatch(base):
             item = self._value(collection[2])

@@ -1,6 +1,7 @@
 """The default objects, against those that `scripts/generators/upstream_defaults.py` recorded.
 
-Those of 1.33 are from a running kube-apiserver. Those of 1.34 to 1.36 are the roles and bindings in the source tree.
+Those of 1.33 and 1.34 are from a running kube-apiserver. Those of 1.35 and 1.36 are the roles and bindings in the tree
+of OpenShift's fork, without its additions.
 """
 
 from __future__ import annotations
