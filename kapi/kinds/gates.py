@@ -7,7 +7,7 @@ Source: pkg/features/kube_features.go, pkg/api/pod/util.go, and the strategies o
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
@@ -44,6 +44,8 @@ class Gated:
     """Drops the feature from the object or its pod spec, for gates that must remove more than their fields."""
     since: str = ''
     """The rule with which the gate begins to drop fields that older releases refuse."""
+    kept: Mapping[str, str] = field(default_factory=dict)
+    """By the name of a field, a rule under which it stays although the gate is closed."""
     is_ordinary: Callable[[Steps, Any], bool] | None = None
     """Whether a field's value is one that needs no gate."""
 
@@ -119,7 +121,8 @@ FIELDS = {
             'constraints.distinctAttribute',
             status=[f'{_RESULTS}.shareID|consumedCapacity', 'devices.shareID'],
         )
-        | {'ResourceSlice': ['spec.devices.allowMultipleAllocations', 'spec.devices.capacity.*.requestPolicy']}
+        | {'ResourceSlice': ['spec.devices.allowMultipleAllocations', 'spec.devices.capacity.*.requestPolicy']},
+        kept={'distinctAttribute': 'claims keep two gated fields'},
     ),
     'DRADerivedAttributes': Gated(_of_claims(f'{_REQUESTS}.derivedAttributes')),
     'DRADeviceBindingConditions': Gated(
@@ -127,7 +130,10 @@ FIELDS = {
         | {'ResourceSlice': ['spec.devices.bindingConditions|bindingFailureConditions|bindsToNode']}
     ),
     'DRADeviceCompatibilityGroups': Gated({'ResourceSlice': ['spec.devices.consumesCounters.compatibilityGroups']}),
-    'DRADeviceTaints': Gated(_of_claims(f'{_REQUESTS}.tolerations') | {'ResourceSlice': ['spec.devices.taints']}),
+    'DRADeviceTaints': Gated(
+        _of_claims(f'{_REQUESTS}.tolerations') | {'ResourceSlice': ['spec.devices.taints']},
+        kept={'tolerations': 'claims keep two gated fields'},
+    ),
     'DRAExtendedResource': Gated(
         {'DeviceClass': ['spec.extendedResourceName'], 'Pod': ['status.extendedResourceClaimStatus']}
     ),
@@ -244,6 +250,8 @@ def _closed(kind: str, gates: Gates) -> dict[str, list[Steps]]:
     for name, gate in FIELDS.items():
         in_spec = gate.fields.get('PodSpec', ()) if kind in _POD_SPECS else ()
         paths = [*gate.fields.get(kind, ()), *(f'{_POD_SPECS[kind]}.{path}' for path in in_spec)]
+        kept = tuple(f'.{key}' for key, rule in gate.kept.items() if gates.is_open(rule))
+        paths = [path for path in paths if not path.endswith(kept)]
         if paths and not gates.is_open(name) and (not gate.since or gates.is_open(gate.since)):
             found[name] = [*map(_steps, paths)]
     return found

@@ -45,6 +45,8 @@ _GZIP_WINDOW = 31
 _STATUS_WITHOUT_TABLE = {
     ('apiregistration.k8s.io', 'apiservices'),
     ('apiextensions.k8s.io', 'customresourcedefinitions'),
+    ('resource.k8s.io', 'devicetaintrules'),
+    ('resource.k8s.io', 'resourceclaims'),
 }
 _USUAL_STARTS = {
     (code, media): f'HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: {media}\r\n'

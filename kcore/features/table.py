@@ -212,7 +212,10 @@ RULES: dict[str, Gate] = {
     'events of a start do not name the container': Gate(35),
     'tcp_slow_start_after_idle and tcp_notsent_lowat are safe': Gate(37),
     # Devices.
+    'applied list items need only some of their keys': Gate(34),
+    'claims keep two gated fields': Gate(34, closes=35),
     'device errors match declarative validation': Gate(35),
+    'device taints may have no effect': Gate(35),
     'errors in keys of device maps name the map': Gate(36),
     'errors of a capacity range name the default': Gate(37),
     'generated claims block the deletion of their pod': Gate(34, closes=35),

@@ -215,7 +215,10 @@ def item_element(item: Any, node: Node) -> str:
     fields = item if isinstance(item, dict) else {}
     keys = {}
     for key in sorted(node.keys) if len(node.keys) > 1 else node.keys:
-        keys[key] = fields[key] if key in fields else key_default(node, key)
+        if key in fields:
+            keys[key] = fields[key]
+        elif (default := key_default(node, key)) is not None or len(node.keys) == 1:
+            keys[key] = default
     return f'k:{orjson.dumps(keys).decode()}'
 
 

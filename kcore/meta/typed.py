@@ -17,9 +17,12 @@ _TEXT = frozenset(('string', 'bytes'))
 _GO_TYPES = {str: 'string', bool: 'bool', int: 'int64', float: 'float64'}
 
 
-def misfits(obj: Any, schema: Node) -> list[str]:
-    """One sentence per value that the schema has no place for; none when `obj` may be merged."""
-    return list(_walk(obj, schema))
+def misfits(obj: Any, schema: Node, *, some_keys: bool = False) -> list[str]:
+    """One sentence per value that the schema has no place for; none when `obj` may be merged.
+
+    some_keys: an item of a list needs only one of the list's keys, not all.
+    """
+    return list(_walk(obj, schema, some_keys))
 
 
 def wrapped(value: Any, node: Node) -> Any:
@@ -38,20 +41,22 @@ def joined(errors: list[str]) -> str:
     return errors[0] if len(errors) == 1 else '\n  '.join(('errors:', *errors))
 
 
-def _walk(value: Any, node: Node) -> Sequence[str]:
+def _walk(value: Any, node: Node, some_keys: bool) -> Sequence[str]:
     """Yield the errors of a value, with paths relative to it. Callers prepend theirs, so a valid object builds none."""
     if value is None or node.type == 'any':
         return ()
     match node.type:
-        case 'object' | 'map':
-            return _fields(value, node) if isinstance(value, dict) else [f': expected map, got &{{{go_value(value)}}}']
-        case 'array':
-            return _items(value, node) if isinstance(value, list) else [f': expected list, got &{{{go_value(value)}}}']
+        case 'object' | 'map' if isinstance(value, dict):
+            return _fields(value, node, some_keys)
+        case 'array' if isinstance(value, list):
+            return _items(value, node, some_keys)
+        case 'object' | 'map' | 'array':
+            return [f': expected {"list" if node.type == "array" else "map"}, got &{{{go_value(value)}}}']
         case _:
             return list(_scalar(value, node))
 
 
-def _fields(value: dict[str, Any], node: Node) -> list[str]:
+def _fields(value: dict[str, Any], node: Node, some_keys: bool) -> list[str]:
     errors = []
     for key, item in value.items():
         child = node.child(key)
@@ -59,19 +64,19 @@ def _fields(value: dict[str, Any], node: Node) -> list[str]:
             is_open = node.preserve_unknown or (node.name and not node.fields)  # the latter: a Go struct without fields
             if node.type == 'object' and not is_open:
                 errors.append(f'.{key}: field not declared in schema')
-        elif (child.type != 'string' or type(item) is not str) and (below := _walk(item, child)):
+        elif (child.type != 'string' or type(item) is not str) and (below := _walk(item, child, some_keys)):
             errors += [f'.{key}{error}' for error in below]
     return errors
 
 
-def _items(value: list[Any], node: Node) -> list[str]:
+def _items(value: list[Any], node: Node, some_keys: bool) -> list[str]:
     child = node.items or ANY
     errors = []
     seen: set[str] = set()
     for i, item in enumerate(value):
         element = ''
         if node.list_type != 'atomic':
-            if wrong := _unkeyed(item, node):
+            if wrong := _unkeyed(item, node, some_keys):
                 errors.append(f': element {i}: {wrong}')
                 continue
             element = element_of(item, node)
@@ -79,23 +84,25 @@ def _items(value: list[Any], node: Node) -> list[str]:
                 errors.append(f': duplicate entries for key {show((element,))}')
                 continue
             seen.add(element)
-        if below := _walk(item, child):
+        if below := _walk(item, child, some_keys):
             where = show((element,)) if element else f'[{i}]'
             errors += [where + error for error in below]
     return errors
 
 
-def _unkeyed(item: Any, node: Node) -> str:
+def _unkeyed(item: Any, node: Node, some_keys: bool) -> str:
     """Why an item of a map-type or set-type list has no usable key."""
     if node.list_type == 'set':
         return "associative list without keys has an element that's a map type" if isinstance(item, dict) else ''
     if not isinstance(item, dict):
         return 'associative list with keys may not have non-map elements'
-    for key in node.keys:
-        if key not in item and key_default(node, key) is None:
-            what = f'associative list with keys has an element that omits key field "{key}"'
-            return f"{what} (and doesn't have default value)"
-    return ''
+    missing = [key for key in node.keys if key not in item and key_default(node, key) is None]
+    if not missing or (some_keys and len(missing) < len(node.keys)):
+        return ''
+    what, listed = 'associative list with keys has an element that omits', '" "'.join(missing)
+    if some_keys:
+        return f"""{what} all key fields ["{listed}"] (and doesn't have default values for any key fields)"""
+    return f"""{what} key field "{missing[0]}" (and doesn't have default value)"""
 
 
 def _scalar(value: Any, node: Node) -> Iterator[str]:

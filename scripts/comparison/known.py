@@ -31,8 +31,8 @@ KNOWN = (
     ),
     Known(
         'An empty list that Go writes',
-        there=r'Update .*: (rules|ports|endpoints)$',
-        sent=r'(rules|ports|endpoints)":\[\]',
+        there=r'Update .*: (rules|ports|endpoints|devices|requests)$',
+        sent=r'(rules|ports|endpoints|devices|requests)":\[\]',
     ),
     Known('The `fieldRef` of a warning', there=r'^422 [^|]*fieldRef: [^|]*invalid JSONPath[^|]*$'),
 )

@@ -8,11 +8,11 @@ from kapi.kinds.base import fill_empty
 from kapi.kinds.field import Field
 from kapi.kinds.resource.rules import (
     DECLARATIVE,
-    EFFECTS,
     check_configuration,
     check_qualified,
     check_selectors,
     distinct,
+    effects,
     items,
 )
 from kcore.meta import names
@@ -107,4 +107,4 @@ def _choice(choice: Field) -> None:
             toleration['value'].matches(names.label_value)
         elif toleration.get('operator') == 'Exists' and toleration['value']:
             toleration['value'].invalid('must be empty for operator `Exists`')
-        toleration['effect'].one_of(*EFFECTS)
+        toleration['effect'].one_of(*effects(toleration))

@@ -13,6 +13,7 @@ from kapi.kinds.podspec.placement import check_node_selector
 from kapi.kinds.printing import AGE
 from kapi.kinds.resource import claim_spec
 from kapi.kinds.resource.rules import (
+    DECLARATIVE,
     check_binding_conditions,
     check_configuration,
     check_driver,
@@ -54,6 +55,8 @@ class ResourceClaimStrategy(PlainStrategy):
 
     def check_update(self, obj: Field) -> None:
         obj.immutable('spec')
+        if obj['spec'].changed and not obj.gates.is_open(DECLARATIVE):
+            claim_spec.check_spec(obj['spec'])
 
     def check_status(self, status: Field) -> None:
         claim, allocation = status.parent, status['allocation']

@@ -20,9 +20,11 @@ from kapi.kinds.resource.rules import (
     distinct,
     items,
 )
+from kapi.registry.broken import shown
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.devices import RESOURCESLICES
+from kcore.meta.objects import Obj
 
 _NUMBER, _WORD = '(0|[1-9][0-9]*+)', '[0-9a-zA-Z-]++'
 _PRERELEASE = rf'(?!0[0-9]++(?![a-zA-Z-])){_WORD}'
@@ -34,6 +36,12 @@ _PER_DEVICE = '`perDeviceNodeSelection` is set to true in the ResourceSlice spec
 
 class ResourceSliceStrategy(BuiltinStrategy):
     returns_deleted_object = True
+
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
+        """A change of the spec raises the generation even if a closed gate then drops it."""
+        if old is not None and new.get('spec') != old.get('spec'):
+            new['metadata']['generation'] = old['metadata'].get('generation', 0) + 1
+        return super().adapt(new, old)
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
@@ -48,7 +56,7 @@ class ResourceSliceStrategy(BuiltinStrategy):
             spec.holding(f'{{{", ".join(places)}}}').invalid(f'{_ONE_PLACE}, but multiple fields are set')
         terms = spec['nodeSelector']['nodeSelectorTerms']
         if spec['nodeSelector'].given and len(terms) != 1:
-            terms.invalid('must have exactly one node selector term')
+            terms.wrong(f'{shown(terms.value)}: must have exactly one node selector term')
         if spec['sharedCounters'] and spec['devices']:
             spec.holding('').invalid('only one of `sharedCounters` or `devices` is allowed')
         advanced = any(device.filled('taints', 'consumesCounters') for device in spec['devices'])
@@ -119,8 +127,8 @@ def _entries(mapping: Field, shown_max: int) -> Iterator[tuple[Field, Field]]:
     """Cursors on the key and the value of each entry. Their paths show at most `shown_max` characters of the key."""
     at_map, kept = mapping.gates.is_open('errors in keys of device maps name the map'), shown_max - 3
     for key, value in (mapping.value or {}).items():
-        shown = key if len(key) <= shown_max else f'{key[: (kept + 1) // 2]}...{key[-(kept // 2) :]}'
-        entry = mapping.entry(shown).holding(value)
+        label = key if len(key) <= shown_max else f'{key[: (kept + 1) // 2]}...{key[-(kept // 2) :]}'
+        entry = mapping.entry(label).holding(value)
         yield (mapping if at_map else entry).holding(key), entry
 
 

@@ -14,7 +14,6 @@ from kcore.meta import names
 from kcore.meta.objects import Obj
 
 DECLARATIVE = 'device errors match declarative validation'
-EFFECTS = ('NoExecute', 'NoSchedule', 'None')
 TEXT_BYTES_MAX = 10 * 1024
 """The most bytes of a CEL expression, a driver's parameters or a device's status data."""
 _IDENTIFIER = re.compile('[A-Za-z_][A-Za-z0-9_]*')
@@ -43,7 +42,9 @@ def distinct(listed: Sequence[Field], key: str = '', identity: Callable[[Field],
 
 
 def check_driver(name: Field) -> None:
-    if name.require():
+    if not name and name.gates.is_open(DECLARATIVE):
+        name.required()
+    else:
         check_driver_name(name)
 
 
@@ -116,10 +117,14 @@ def check_json_object(field: Field) -> None:
         field.holding('<value omitted>').invalid('must be a valid JSON object')
 
 
+def effects(field: Field) -> tuple[str, ...]:
+    return 'NoExecute', 'NoSchedule', *(['None'] if field.gates.is_open('device taints may have no effect') else ())
+
+
 def check_taint(taint: Field) -> None:
     taint['key'].matches(names.label_key)
     taint['value'].optional(names.label_value)
-    taint['effect'].choice(*EFFECTS)
+    taint['effect'].choice(*effects(taint))
 
 
 def check_binding_conditions(device: Field) -> None:

@@ -98,7 +98,8 @@ def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
 
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
     """Raise BadRequest unless all of the configuration fits the schema, because an apply never prunes."""
-    if errors := misfits(config, ctx.server.schemas.node(kind.resource)):
+    some_keys = ctx.server.gates.is_open('applied list items need only some of their keys')
+    if errors := misfits(config, ctx.server.schemas.node(kind.resource), some_keys=some_keys):
         r = kind.resource
         meta = config['metadata'] if isinstance(config.get('metadata'), dict) else {}
         who = f'{meta.get("namespace", "")}/{meta.get("name", "")}; {r.group}/{r.version}, Kind={r.kind}'

@@ -139,3 +139,16 @@ async def test_a_quota_of_an_extended_resource_counts_claims_too_but_no_device_t
     first, second = (claim(name, count=2) | {'metadata': {'name': name, **served}} for name in 'ab')
     answers = [await api.post(CLAIMS, one) for one in (first, second, claim('c'), claim('d'))]
     assert [answer.status for answer in answers] == [201, 403, 201, 403]
+
+
+async def test_a_driver_applies_its_report_about_a_device_without_the_optional_key(api):
+    await api.post(CLAIMS, claim('c'))
+    await api.patch(f'{CLAIMS}/c/status', allocated())
+    identity = {'apiVersion': RESOURCECLAIMS.api_version, 'kind': 'ResourceClaim', 'metadata': {'name': 'c'}}
+
+    async def apply(report):
+        body = identity | {'status': {'devices': [report]}}
+        return (await api.patch(f'{CLAIMS}/c/status?fieldManager=driver', body, 'apply-patch')).json
+
+    owned = {entry['manager']: entry['fieldsV1'] for entry in (await apply(DEVICE))['metadata']['managedFields']}
+    assert [*owned['driver']['f:status']['f:devices']] == ['k:{"device":"d","driver":"a.io","pool":"p"}']

@@ -53,3 +53,10 @@ def test_exactly_the_values_that_violate_the_schema_are_reported(obj, said):
 def test_several_schema_violations_are_listed_in_one_message():
     assert joined(['.a: x', '.b: y']) == 'errors:\n  .a: x\n  .b: y'
     assert joined(['.a: x']) == '.a: x'
+
+
+def test_later_releases_refuse_only_an_item_that_has_none_of_its_keys():
+    assert misfits({'ports': [{'protocol': 'UDP'}]}, SCHEMA) != []
+    assert misfits({'ports': [{'protocol': 'UDP'}]}, SCHEMA, some_keys=True) == []
+    [error] = misfits({'named': [{}]}, SCHEMA, some_keys=True)
+    assert error.endswith('omits all key fields ["name"] (and doesn\'t have default values for any key fields)')
