@@ -78,6 +78,9 @@ class ApiConfig(Config):
         (), description='Admission plugins to enable in addition to the defaults.'
     )
     disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
+    admission_control_config_file: Path | None = Field(
+        None, description='AdmissionConfiguration (YAML) that names directories of webhooks and policies.'
+    )
     kubernetes_version: str = Field(
         '', description="Release of Kubernetes, such as 1.35; default: the cluster's, or else the newest."
     )

@@ -262,6 +262,7 @@ class Client:
         params |= {'watch': 'true', 'timeoutSeconds': str(max(1, int(lasting)))}
         params |= {'sendInitialEvents': 'true', 'resourceVersionMatch': 'NotOlderThan'} if initial_events else {}
         headers = {'Accept': _PARTIAL} if metadata_only else {}
+        headers['Accept-Encoding'] = 'identity'  # a decompressor would take memory for as long as the watch lasts
         call = Call(
             'GET', _collection(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES
         )

@@ -94,6 +94,8 @@ class Plugin:
     """The base class of admission plugins. A plugin is skipped in a phase that it does not define."""
 
     name: str
+    gate = ''
+    """The plugin runs only while this gate is open."""
     operations: frozenset[Operation]
     about: frozenset[tuple[str, str]] | None = None
     """The group and plural of each resource that the plugin handles; None for all."""

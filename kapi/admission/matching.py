@@ -21,23 +21,26 @@ from kcore.meta.selectors import SelectorError, from_label_selector
 Equivalents = Callable[[Kind], Sequence[Kind]]
 """A function that gives all kinds that serve the same objects as the given kind."""
 CONFIGURATION_GROUP = 'admissionregistration.k8s.io'
-CONFIGURATIONS = frozenset({
-    'mutatingwebhookconfigurations', 'validatingwebhookconfigurations', 'validatingadmissionpolicies',
-    'validatingadmissionpolicybindings', 'mutatingadmissionpolicies', 'mutatingadmissionpolicybindings',
-})  # fmt: skip
-VIRTUAL = frozenset({'authorization.k8s.io', 'authentication.k8s.io'})
+REVIEWS = {
+    'authentication.k8s.io': ('selfsubjectreviews', 'tokenreviews'),
+    'authorization.k8s.io': (
+        'localsubjectaccessreviews', 'selfsubjectaccessreviews', 'selfsubjectrulesreviews', 'subjectaccessreviews',
+    ),
+}  # fmt: skip
+"""The resources that pass no admission, by group."""
+STATIC_SUFFIX = '.static.k8s.io'
+Static = Mapping[str, Mapping[str, Obj]]
+"""The webhook configurations, policies and bindings from files, by kind and name."""
 
 
-def exempt(a: Attributes) -> bool:
-    """Whether webhooks and policies never see this write.
+def exempt(a: Attributes, *, static: bool = False) -> bool:
+    """Whether the webhooks and policies of the API, or the `static` ones from files, never see this write.
 
-    That holds for their own configurations and the deletion of FaultRules, so that a bad one can always be removed, and
-    for reviews, which store nothing.
+    Those of the API do not see their own kinds, so that a bad one can always be removed.
     """
-    r = a.kind.resource
     if a.operation == 'DELETE' and a.is_for(FAULTRULES.group, FAULTRULES.plural):
         return True  # the rule may have broken the webhook
-    return (r.group == CONFIGURATION_GROUP and r.plural in CONFIGURATIONS) or r.group in VIRTUAL
+    return not static and a.kind.resource.group == CONFIGURATION_GROUP
 
 
 def _rule_matches(rule: Obj, a: Attributes, r: Resource) -> bool:
@@ -68,7 +71,8 @@ def _resource(pattern: str, plural: str, subresource: str) -> bool:
 class Selection:
     """Matches writes against rules and selectors, using the cached namespaces and the served versions."""
 
-    def __init__(self, cache: Cache, equivalents: Equivalents) -> None:
+    def __init__(self, cache: Cache, equivalents: Equivalents, static: Static) -> None:
+        self.static = static
         self._cache = cache
         self._equivalents = equivalents
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes
-from kapi.admission.matching import CONFIGURATION_GROUP, Selection, cel_request
+from kapi.admission.matching import CONFIGURATION_GROUP, Selection, cel_request, exempt
 from kapi.admission.plugins.owner_references import Find
 from kapi.errors import ApiError, Forbidden, InvalidObject, TooLarge
 from kapi.registry.catalog import key_prefix
@@ -65,19 +65,26 @@ class Policies:
         self._kind = kind
         stem = f'/registry/{CONFIGURATION_GROUP}/{kind.lower().removesuffix("policy")}'
         self._policies = f'{stem}policies/'
-        self.bindings = cache.resource(f'{stem}policybindings/')
+        self._bindings = cache.resource(f'{stem}policybindings/')
         self._selection = selection
+        self.configuration = None if kind in selection.static else self._bindings
 
     def bound(self, a: Attributes) -> Iterator[Bound]:
-        for entry in self.bindings.select(self.bindings.prefix):
-            spec = spec_of(entry.obj)
-            found = self._cache.peek(f'{self._policies}{spec.get("policyName")}')
-            if found is None:
-                continue
-            constraints = spec_of(found.obj).get('matchConstraints')
-            wanted = self._selection.constrained(a, constraints)
-            if wanted is not None and self._selection.constrained(a, spec.get('matchResources')) is not None:
-                yield Bound(self._kind, found.obj, entry.obj, wanted)
+        for policy, binding in self._pairs(a):
+            wanted = self._selection.constrained(a, spec_of(policy).get('matchConstraints'))
+            if wanted is not None and self._selection.constrained(a, spec_of(binding).get('matchResources')):
+                yield Bound(self._kind, policy, binding, wanted)
+
+    def _pairs(self, a: Attributes) -> Iterator[tuple[Obj, Obj]]:
+        """Each binding with its policy: those from files and then those of the API, unless the write is exempt."""
+        static = self._selection.static
+        if self._kind in static and not exempt(a, static=True):
+            policies = static[self._kind]
+            yield from ((policies[b['spec']['policyName']], b) for b in static[f'{self._kind}Binding'].values())
+        for entry in () if exempt(a) else self._bindings.select(self._bindings.prefix):
+            found = self._cache.peek(f'{self._policies}{spec_of(entry.obj).get("policyName")}')
+            if found is not None:
+                yield found.obj, entry.obj
 
     def scopes(self, a: Attributes, bound: Bound, decisions: Decisions) -> Iterator[Scope | CelError]:
         """A scope for each parameter object whose match conditions hold, or the conditions' error.

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from kapi.admission.chain import Plugin
 from kcore.contracts.programs import MachinePrograms
+from kcore.features.gates import Gates
 from kcore.tasks import BadSetting
 
 OFF = frozenset({'AlwaysPullImages', 'DenyServiceExternalIPs', 'OwnerReferencesPermissionEnforcement'})
@@ -27,8 +28,14 @@ OWN = frozenset(
     }
 )
 """Plugins that cannot be disabled. Upstream has them outside of admission, or under other names."""
-GATED = frozenset({'ClusterTrustBundleAttest', 'PodTopologyLabels'})
-"""Plugins that upstream enables, but that act only behind closed feature gates. The flags accept their names."""
+LATER = {
+    'NodeDeclaredFeatureValidator': 'admission has a plugin for declared features',
+    'PodResizeValidator': 'admission refuses a resize beyond the node',
+    **dict.fromkeys(
+        ('JobValidation', 'PodGroupProtection', 'PodGroupWorkloadExists'), 'admission has plugins for pod groups'
+    ),
+}
+"""The rule from which on the flags accept a name. The plugins for pod groups would act only behind closed gates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +48,9 @@ class Switches:
     """Python modules with plugins of the operator's own."""
     machine_programs: MachinePrograms = 'allow'
 
-    def chosen(self, plugins: Sequence[Plugin]) -> list[Plugin]:
+    def chosen(self, plugins: Sequence[Plugin], gates: Gates) -> list[Plugin]:
         """The enabled ones of `plugins`. Raises BadSetting for a name that is unknown, or in both lists."""
-        names = {p.name for p in plugins} - OWN | GATED
+        names = {p.name for p in plugins} - OWN - LATER.keys() | {n for n, rule in LATER.items() if gates.is_open(rule)}
         for flag, given in (('enable', self.on), ('disable', self.off)):
             if unknown := [n for n in given if n not in names]:
                 known = ', '.join(sorted(names))
@@ -53,4 +60,4 @@ class Switches:
         off = (OFF - set(self.on)) | set(self.off)
         if self.machine_programs == 'allow':
             off |= {'MachinePrograms'}
-        return [p for p in plugins if p.name not in off]
+        return [p for p in plugins if p.name not in off and (not p.gate or gates.is_open(p.gate))]

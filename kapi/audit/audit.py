@@ -18,6 +18,7 @@ import yaml
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
 from kcore.env import AppendFile, Env
+from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.tasks import BadSetting
@@ -74,12 +75,12 @@ class Policy:
     omit_managed_fields: bool = False
 
     @staticmethod
-    def load(path: Path, env: Env) -> Policy:
+    def load(path: Path, env: Env, gates: Gates = DEFAULT) -> Policy:
         """Read and validate a policy file. Raises BadPolicy."""
         try:
             document = yaml.safe_load(env.disk.read(path))
             rules = tuple(document['rules'])
-            broken = next(_complaints(document), None)
+            broken = next(_complaints(document, gates), None)
         except (OSError, KeyError, TypeError, AttributeError, yaml.YAMLError) as e:
             raise BadPolicy(f'{path}: no audit policy with rules ({e})') from None
         if broken is not None:
@@ -108,7 +109,7 @@ def secret(info: RequestInfo) -> bool:
     return (info.group, info.plural) in _SECRET or info.subresource == 'token'
 
 
-def _complaints(document: Obj) -> Iterator[str]:
+def _complaints(document: Obj, gates: Gates) -> Iterator[str]:
     """The errors for which upstream refuses a policy, each with the field's name."""
     if document.get('apiVersion', API_VERSION) != API_VERSION or document.get('kind', 'Policy') != 'Policy':
         yield f'apiVersion, kind: {API_VERSION}, Policy expected'
@@ -127,8 +128,9 @@ def _complaints(document: Obj) -> Iterator[str]:
                 yield f'{at}nonResourceURLs: "{url}": "*", or a path that begins with "/" and has "*" only at its end'
         for j, resource in enumerate(rule.get('resources') or ()):
             yield from _listed(f'{at}resources[{j}].', resource, RESOURCE_FIELDS)
-            if '*' in (resource.get('group') or ''):
-                yield f'{at}resources[{j}].group: "*" names no group; leave resources out for all of them'
+            group = resource.get('group') or ''
+            if '*' in group and not (group == '*' and gates.is_open('audit rules may name all groups')):
+                yield f'{at}resources[{j}].group: "{group}" names no group; leave resources out for all of them'
             if resource.get('resourceNames') and not resource.get('resources'):
                 yield f'{at}resources[{j}].resourceNames: using resourceNames requires at least one resource'
 
@@ -164,7 +166,7 @@ def _matches(rule: Obj, info: RequestInfo, user: User) -> bool:
 
 
 def _resource(rule: Obj, info: RequestInfo) -> bool:
-    if (rule.get('group') or '') != info.group:
+    if (rule.get('group') or '') not in {'*', info.group}:
         return False
     full = f'{info.plural}/{info.subresource}' if info.subresource else info.plural
     names = rule.get('resources') or ()
@@ -237,8 +239,11 @@ class AuditLog:
             self._file = None
 
 
-def audit_log(policy_file: Path | None, path: Path | None, env: Env, rotation: Rotation) -> AuditLog | None:
+def audit_log(
+    policy_file: Path | None, path: Path | None, env: Env, rotation: Rotation, gates: Gates
+) -> AuditLog | None:
     """Open the audit log; None without a path. Without a policy all requests are logged. Raises BadPolicy."""
     if path is None:
         return None
-    return AuditLog(Policy.load(policy_file, env) if policy_file is not None else EVERYTHING, path, env, rotation)
+    policy = Policy.load(policy_file, env, gates) if policy_file is not None else EVERYTHING
+    return AuditLog(policy, path, env, rotation)

@@ -17,7 +17,7 @@ from kapi.storage.cache import Cache
 from kcore.contracts import clusterdns
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.contracts.users import NODE_USER, NODES_GROUP
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podrefs import named_in
 from kcore.meta.selectors import SelectorError, parse_field_selector
 
@@ -45,10 +45,16 @@ RULES: dict[tuple[str, str], frozenset[str]] = {
     ('storage.k8s.io', 'storageclasses'): READ,
     ('storage.k8s.io', 'csidrivers'): READ,
     ('certificates.k8s.io', 'certificatesigningrequests'): READ | {'create'},
+    ('certificates.k8s.io', 'clustertrustbundles'): READ,
     ('authentication.k8s.io', 'tokenreviews'): frozenset({'create'}),
     ('authorization.k8s.io', 'subjectaccessreviews'): frozenset({'create'}),
 }
 """The verbs that every node has, by group and resource. The NodeRestriction plugin limits what it writes."""
+OWN: dict[tuple[str, str], frozenset[str]] = {
+    ('certificates.k8s.io', 'podcertificaterequests'): READ | {'create'},
+    ('resource.k8s.io', 'resourceslices'): READ | WRITE | {'deletecollection'},
+}
+"""The verbs that a node has on the objects whose `spec.nodeName` is its name. NodeRestriction checks a create."""
 CSI_SECRETS = ('nodeStageSecretRef', 'nodePublishSecretRef', 'nodeExpandSecretRef')
 GRAPH = frozenset({'secrets', 'configmaps', 'persistentvolumeclaims', 'persistentvolumes', 'serviceaccounts'})
 
@@ -121,6 +127,12 @@ def references(pod: Obj) -> Iterator[Ref]:
     for resource, name in named_in(spec, meta['name']):
         yield node, resource, namespace, name
     yield node, 'pods', namespace, meta['name']
+    if 'resourceClaims' in spec or 'extendedResourceClaimStatus' in status_of(pod):
+        status = status_of(pod)
+        claims = [*(spec.get('resourceClaims') or ()), *(status.get('resourceClaimStatuses') or ())]
+        for claim in (*claims, status.get('extendedResourceClaimStatus') or {}):
+            if name := claim.get('resourceClaimName'):
+                yield node, 'resourceclaims', namespace, name
     if account := spec.get('serviceAccountName'):
         yield node, 'serviceaccounts', namespace, account
 
@@ -141,6 +153,10 @@ class NodeAuthorizer:
             return ALLOW
         if a.group == '' and (a.resource in GRAPH or (a.resource == 'pods' and a.verb in READ)):
             return await self._related(a, node)
+        if (a.group, a.resource, a.verb) == ('resource.k8s.io', 'resourceclaims', 'get'):
+            return await self._related(a, node)
+        if a.verb in OWN.get((a.group, a.full_resource), ()):
+            return await self._own(a, node)
         if (a.group, a.resource) == ('coordination.k8s.io', 'leases'):
             own = a.namespace == LEASE_NAMESPACE and (a.name == node or (a.verb == 'create' and not a.name))
             return ALLOW if own and a.verb in {'get', *WRITE} else _no(f'can only access node lease "{node}"')
@@ -156,6 +172,12 @@ class NodeAuthorizer:
         verbs = RULES.get((a.group, a.full_resource), frozenset())
         return ALLOW if a.verb in verbs else NO_OPINION
 
+    async def _own(self, a: Attributes, node: str) -> Decision:
+        if a.verb in {'list', 'watch', 'deletecollection'}:
+            is_scoped = _chosen_node(a.field_selector) == node
+            return ALLOW if is_scoped else _no(f'can only {a.verb} {a.resource} with nodeName field selector')
+        return ALLOW if a.verb == 'create' or await self._is_assigned(a, node) else _unrelated(node)
+
     async def _serves(self, a: Attributes, node: str) -> bool:
         """Whether the request is a node's read of a LocalVolume assigned to it, or a write of that one's status."""
         if a.verb in {'list', 'watch'}:
@@ -164,7 +186,8 @@ class NodeAuthorizer:
 
     async def _is_assigned(self, a: Attributes, node: str) -> bool:
         await self._cache.fresh()
-        entry = self._cache.peek(f'/registry/{a.group}/{a.resource}/{a.name}')
+        key = '/'.join(filter(None, (a.group, a.resource, a.namespace, a.name)))
+        entry = self._cache.peek(f'/registry/{key}')
         return entry is not None and spec_of(entry.obj).get('nodeName') == node
 
     async def _related(self, a: Attributes, node: str) -> Decision:
@@ -181,7 +204,7 @@ class NodeAuthorizer:
             return _no('No Object name found')
         if await self._reaches(node, a.resource, a.namespace, a.name):
             return ALLOW
-        return _no(f"no relationship found between node '{node}' and this object")
+        return _unrelated(node)
 
     async def _reaches(self, node: str, resource: str, namespace: str, name: str) -> bool:
         for attempt in (1, 2):
@@ -214,6 +237,10 @@ class NodeAuthorizer:
 def _no(why: str) -> Decision:
     """A "no opinion" with a reason. Another authorizer may still allow the request."""
     return Decision('no opinion', why)
+
+
+def _unrelated(node: str) -> Decision:
+    return _no(f"no relationship found between node '{node}' and this object")
 
 
 def _chosen_node(selector: str) -> str | None:

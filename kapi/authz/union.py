@@ -62,6 +62,8 @@ class Union:
 
 
 def forbidden(a: Attributes, reason: str = '') -> Forbidden:
+    if a.path:
+        return Forbidden(f'forbidden: User "{a.user.name}" cannot {a.verb} path "{a.path}"', details={})
     where = f'in the namespace "{a.namespace}"' if a.namespace else 'at the cluster scope'
     why = (
         f'User "{a.user.name}" cannot {a.verb} resource "{a.full_resource}" '

@@ -136,16 +136,19 @@ class DeleteOptions:
     dry_run: bool = False
     reports_waiting: bool = False
     """An object that stays is answered with 202, as for `orphanDependents: false`."""
+    unsafe: bool = False
+    """The object is to be removed only if it cannot be read from the store."""
 
 
+UNSAFE = 'ignoreStoreReadErrorWithClusterBreakingPotential'
 _DELETE_TYPES = {
     'gracePeriodSeconds': (int, 'int64'), 'preconditions': (dict, 'v1.Preconditions'), 'dryRun': (list, '[]string'),
-    'orphanDependents': (bool, 'bool'), 'propagationPolicy': (str, 'v1.DeletionPropagation'),
+    'orphanDependents': (bool, 'bool'), 'propagationPolicy': (str, 'v1.DeletionPropagation'), UNSAFE: (bool, 'bool'),
 }  # fmt: skip
 _PRECONDITION_TYPES = {'uid': (str, 'types.UID'), 'resourceVersion': (str, 'string')}
 
 
-def delete_options(query: Query, body: Mapping[str, Any] | None) -> DeleteOptions:
+def delete_options(query: Query, body: Mapping[str, Any] | None, *, knows_unsafe: bool = False) -> DeleteOptions:
     """Options of the body, or of the query when there is no body. Raises InvalidObject, BadRequest."""
     given = _delete_query(query) if body is None else body
     _check_types(given, _DELETE_TYPES, 'DeleteOptions.')
@@ -159,6 +162,10 @@ def delete_options(query: Query, body: Mapping[str, Any] | None) -> DeleteOption
         )
     if policy not in {None, 'Background', 'Foreground', 'Orphan'}:
         broken.append(_unsupported('propagationPolicy', str(policy), ('Foreground', 'Background', 'Orphan', 'nil')))
+    if unsafe := knows_unsafe and bool(given.get(UNSAFE)):
+        others = {'propagationPolicy': policy, 'orphanDependents': orphan, 'gracePeriodSeconds': grace}
+        clashing = [key for key, value in (others | {'preconditions': conditions or None}).items() if value is not None]
+        broken += [invalid(UNSAFE, unsafe, f'cannot be set together with .{key}') for key in clashing]
     if broken := [*broken, *_dry_run(given.get('dryRun') or ())]:
         raise InvalidObject('DeleteOptions', 'meta.k8s.io', '', broken)
     if orphan is not None:
@@ -170,6 +177,7 @@ def delete_options(query: Query, body: Mapping[str, Any] | None) -> DeleteOption
         resource_version=conditions.get('resourceVersion'),
         dry_run=bool(given.get('dryRun')),
         reports_waiting=orphan is False,
+        unsafe=unsafe,
     )
 
 
@@ -178,6 +186,7 @@ def _delete_query(query: Query) -> Mapping[str, Any]:
         'propagationPolicy': text(query, 'propagationPolicy') if 'propagationPolicy' in query else None,
         'gracePeriodSeconds': number(query, 'gracePeriodSeconds'),
         'orphanDependents': flag(query, 'orphanDependents') if 'orphanDependents' in query else None,
+        UNSAFE: flag(query, UNSAFE),
         'dryRun': list(query.get('dryRun', ())),
         'preconditions': {key: text(query, key) for key in _PRECONDITION_TYPES if key in query},
     }

@@ -87,8 +87,10 @@ def _write(ctx: Context, stage: Stage, more: Mapping[str, Any] | None = None) ->
     audit_log, event = ctx.server.audit_log, ctx.audit_event
     if audit_log is None or event is None or stage in ctx.audit.omitted:
         return
-    if stage != 'RequestReceived' and ctx.user.name != event['user'].get('username', ctx.user.name):
+    if ctx.impersonator:
         event['impersonatedUser'] = ctx.user.info()
+    if ctx.constraint:
+        event['authenticationMetadata'] = {'impersonationConstraint': ctx.constraint}
     audit_log.write(stage, {**event, **(more or {})})
 
 

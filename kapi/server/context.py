@@ -52,6 +52,8 @@ class Context:
     user: User = ANONYMOUS
     impersonator: str = ''
     """The authenticated user, if `user` is impersonated."""
+    constraint: str = ''
+    """The verb of the constrained mode that allowed the impersonation."""
     new_name: str = ''
     """The name in the body of a create."""
     verdicts: str = ''

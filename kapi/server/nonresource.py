@@ -11,7 +11,7 @@ from aiohttp import web
 from kapi.errors import MethodNotAllowed, NotAcceptable, UnknownPath
 from kapi.flow import dump
 from kapi.registry.options import text
-from kapi.server import members, openapiv2, openid
+from kapi.server import members, openapiv2, openid, zpages
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
@@ -37,6 +37,8 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     if path.startswith(HEALTH):
         checks = ctx.server.ready_checks if path.startswith('/readyz') else ctx.server.live_checks
         return await health(path, ctx.info.query, checks)
+    if path in zpages.paths(ctx.server.gates):
+        return zpages.page(ctx, path)
     if path.startswith(dump.PREFIX):
         return _dump(ctx, path.removeprefix(dump.PREFIX))
     if path in {members.PATH, members.WATCH_PATH}:
@@ -101,6 +103,7 @@ def _known(ctx: Context, path: str) -> bool:
 
 def _paths(ctx: Context) -> list[str]:
     found = ['/api', '/apis', *HEALTH, '/metrics', '/openapi/v2', '/openapi/v3', '/version']
+    found += zpages.paths(ctx.server.gates)
     for kind in ctx.server.catalog:
         r = kind.resource
         found += [f'/apis/{r.group}', f'/apis/{r.group}/{r.version}'] if r.group else [f'/api/{r.version}']

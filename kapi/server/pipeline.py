@@ -15,9 +15,10 @@ from urllib.parse import unquote
 import structlog
 
 from kapi import requestinfo
-from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
+from kapi.authn.user import MASTERS, User
+from kapi.authz import impersonation
 from kapi.authz.union import Attributes, Decision, forbidden
-from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Forbidden, Unauthorized, UnknownPath, known
+from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
 from kapi.flow.deadlines import Deadline
 from kapi.flow.levels import Refused
@@ -119,76 +120,49 @@ def impersonate(ctx: Context) -> Awaitable[None] | None:
 
 async def _impersonate(ctx: Context) -> None:
     headers = ctx.raw.headers
-    name = headers.get('Impersonate-User', '')
-    groups = headers.getall('Impersonate-Group', [])
     extras = {
         unquote(h[len(EXTRA) :]).lower(): tuple(headers.getall(h)) for h in headers if h.lower().startswith(EXTRA)
     }
-    if not name:
+    groups = tuple(headers.getall('Impersonate-Group', ()))
+    wanted = User(headers.get('Impersonate-User', ''), groups, headers.get('Impersonate-Uid', ''), extras)
+    if not wanted.name:
         if groups or extras or 'Impersonate-Uid' in headers:
             raise BadRequest('requested impersonation without impersonating a user')
         return
-    parts = name.split(':') if name.startswith('system:serviceaccount:') else []
-    if len(parts) == 4:
-        await _may_impersonate(ctx, '', 'serviceaccounts', parts[3], namespace=parts[2])
-    else:
-        await _may_impersonate(ctx, '', 'users', name)
-    if uid := headers.get('Impersonate-Uid', ''):
-        await _may_impersonate(ctx, 'authentication.k8s.io', 'uids', uid)
-    for group in groups:
-        await _may_impersonate(ctx, '', 'groups', group)
-    for key, values in extras.items():
-        for value in values:
-            await _may_impersonate(ctx, 'authentication.k8s.io', 'userextras', value, sub=key)
-    kept = tuple(groups)
-    if name.startswith('system:serviceaccount:') and not groups:
-        namespace = name.split(':')[2]
-        kept = ('system:serviceaccounts', f'system:serviceaccounts:{namespace}')
-    if name == ANONYMOUS.name:
-        kept = tuple(dict.fromkeys((*kept, UNAUTHENTICATED)))
-    elif not {AUTHENTICATED, UNAUTHENTICATED} & set(kept):
-        kept = (*kept, AUTHENTICATED)
-    ctx.impersonator = ctx.user.name
-    ctx.user = User(name, kept, headers.get('Impersonate-Uid', ''), extras)
-
-
-async def _may_impersonate(
-    ctx: Context, group: str, resource: str, name: str, *, namespace: str = '', sub: str = ''
-) -> None:
-    question = Attributes(ctx.user, 'impersonate', group, 'v1', resource, sub, namespace, name)
-    if (await ctx.server.authz.decide(question)).verdict != 'allow':
-        raise forbidden(question)
+    modes = ctx.server.gates.is_open('ConstrainedImpersonation')
+    user, ctx.constraint = await impersonation.impersonate(ctx.server.authz, wanted, _questions(ctx), modes=modes)
+    ctx.impersonator, ctx.user = ctx.user.name, user
 
 
 async def authorize(ctx: Context) -> None:
     """Check that the user may make the request. Raises Forbidden with upstream's sentence."""
-    info, user = ctx.info, ctx.user
-    if not info.is_resource:
-        decision = await ctx.server.authz.decide(Attributes(user, info.verb, path=info.path))
+    for question in _questions(ctx):
+        decision = await ctx.server.authz.decide(question)
         _note(ctx, decision)
         if decision.verdict != 'allow':
-            raise Forbidden(f'forbidden: User "{user.name}" cannot {info.verb} path "{info.path}"', details={})
-        return
-    question = Attributes(
-        user, _needed_verb(ctx), info.group, info.version, info.plural, info.subresource, info.namespace,
-        info.name or _selected_name(info), '', text(info.query, 'fieldSelector') if info.query else '',
-    )  # fmt: skip
-    decision = await ctx.server.authz.decide(question)
-    _note(ctx, decision)
-    if decision.verdict != 'allow':
-        raise forbidden(question, decision.reason)
+            raise forbidden(question, decision.reason)
 
 
-def _needed_verb(ctx: Context) -> str:
-    """The verb to authorize.
+def _questions(ctx: Context) -> tuple[Attributes, ...]:
+    """The permissions that the request needs.
 
     A WebSocket begins with GET, but the right to read must not run commands, not even through a node's proxy.
     """
     info = ctx.info
-    if info.verb != 'get' or not info.long_running or info.group:
-        return info.verb
+    if not info.is_resource:
+        return (Attributes(ctx.user, info.verb, path=info.path),)
+    question = Attributes(
+        ctx.user, info.verb, info.group, info.version, info.plural, info.subresource, info.namespace,
+        info.name or _selected_name(info), '', text(info.query, 'fieldSelector') if info.query else '',
+    )  # fmt: skip
+    if not info.long_running or info.verb != 'get' or info.group:
+        return (question,)
+    create = question._replace(verb='create')
+    if info.subresource in {'exec', 'attach', 'portforward'}:
+        needs_both = ctx.server.gates.is_open('AuthorizePodWebsocketUpgradeCreatePermission')
+        return (create, question) if needs_both else (create,)
     to_node = (info.plural, info.subresource) == ('nodes', 'proxy') and 'Upgrade' in ctx.raw.headers
-    return 'create' if to_node or info.subresource in {'exec', 'attach', 'portforward'} else 'get'
+    return (create if to_node else question,)
 
 
 def _note(ctx: Context, decision: Decision) -> None:

@@ -167,11 +167,11 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
     if type(protocol) is Exchange and reply.rv > ctx.server.cache.revision:
         await _after_watchers(ctx, reply.rv)
     if isinstance(reply.body, Parts):
-        return await _send(ctx, reply, reply.body, zipped=_takes_gzip(ctx))
+        return await _send(ctx, reply, reply.body, zipped=takes_gzip(ctx))
     if (reply.status >= HTTPStatus.BAD_REQUEST or ctx.form.media != JSON) and reply.content_type == JSON:
         _transcode(ctx, reply, reply.body)
     body = reply.body
-    zipped = len(body) > GZIP_BYTES_MIN and _takes_gzip(ctx)
+    zipped = len(body) > GZIP_BYTES_MIN and takes_gzip(ctx)
     if 0 < len(body) <= PRETTY_BYTES_MAX and reply.content_type == JSON and wants_indentation(ctx):
         body = await ctx.server.env.disk.offload(_indented, body)
     if not zipped and (answer := _usual(ctx, reply, body)) is not None:
@@ -205,7 +205,7 @@ def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:
                 reply.body, reply.content_type = dump(obj, form, ctx.server.gates), form.media
 
 
-def _takes_gzip(ctx: Context) -> bool:
+def takes_gzip(ctx: Context) -> bool:
     return 'gzip' in ctx.raw.headers.get('Accept-Encoding', '')
 
 

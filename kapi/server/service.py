@@ -32,7 +32,7 @@ from kapi.flow.deadlines import Deadlines
 from kapi.flow.fairness import Fairness
 from kapi.flow.stats import FlowCollector
 from kapi.history.service import History
-from kapi.loops import bootstrap, flows, trust
+from kapi.loops import bootstrap, flows, manifests, trust
 from kapi.loops.addons import Addons
 from kapi.loops.apiservices import ApiServices
 from kapi.loops.definitions import Definitions
@@ -76,6 +76,7 @@ class ApiServer(Services):
         """choice: what the store's record says; by default what `config` says. Raises BadSetting."""
         self.config = config
         self.env = env
+        self.started = env.clock.wall()
         self.choice, self.follows_record = choice or Choice.of(record.wish_of(config)), choice is not None
         self.gates = gates = self.choice.gates
         self.deprecated_uses = DeprecatedUses()
@@ -100,10 +101,12 @@ class ApiServer(Services):
         self.pods = pods = NamedPods(env.net, self.cache, self.kubelets, PrivateRanges(config.private_ranges))
         self.transport = Transport(self.cache, env, pods, pods.private, config.proxy_client_pair)
         self.webhooks = WebhookClient(Transport(self.cache, env, pods, pods.private))
+        self.manifests = manifests.load(config, env, self.catalog, self.schemas)
         needs = plugins.Needs(
             self.cache, env, self.authz, self.rbac, self.tokens, self.catalog.by_kind, self.catalog.find,
             self.catalog.equivalents, self.webhooks,
             lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0], self.schemas.node, self.catalog, gates,
+            self.manifests.objects if self.manifests else {},
         )  # fmt: skip
         switches = Switches(
             config.enable_admission_plugins,
@@ -124,7 +127,7 @@ class ApiServer(Services):
         self.in_flight = inflight.InFlight(reads_max, writes_max)
         self.fairness = Fairness(self.cache, reads_max + writes_max, env.clock.monotonic)
         rotation = Rotation(config.audit_log_maxsize * 2**20, config.audit_log_maxbackup)
-        self.audit_log = audit_log(config.audit_policy_file, config.audit_log_path, env, rotation)
+        self.audit_log = audit_log(config.audit_policy_file, config.audit_log_path, env, rotation, gates)
         self.streams = 0
         self.faults = Faults(env.rng)
         self.figures = Figures(self.kubelets.summary, env.clock)
@@ -186,6 +189,7 @@ class ApiServer(Services):
             **({'fault rules': FaultRules(self.own, self.custom, self.faults).run} if injects else {}),
             **({'history': self.history.recorder.run} if self.history.enabled else {}),
             **({'usage history': self.trends.run} if self.config.kubelet_client_cert else {}),
+            **({'admission manifests': self.manifests.run} if self.manifests else {}),
             'definitions': Definitions(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
             'trust': partial(trust.keep, self.own, self.config, self.env.disk),

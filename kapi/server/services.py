@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from datetime import datetime
 
 from kapi.admission.chain import Chain
 from kapi.aggregation.aggregator import Aggregator
@@ -57,6 +58,7 @@ class Services:
     follows_record: bool
     """Whether the server starts again when the store's record of the release changes."""
     deprecated_uses: DeprecatedUses
+    started: datetime
 
     # objects
     cache: Cache

@@ -25,6 +25,7 @@ class Gate(NamedTuple):
 
 
 GATES = {
+    'AllowUnsafeMalformedObjectDeletion': Gate(37, (37, None)),
     'AtomicWriteVolumeUserFields': Gate(None),
     'AuthorizePodWebsocketUpgradeCreatePermission': Gate(35),
     'ClearingNominatedNodeNameAfterBinding': Gate(35, (34, None)),
@@ -32,6 +33,7 @@ GATES = {
     'ClusterTrustBundleProjection': Gate(None),
     'ComponentFlagz': Gate(36, (36, None)),
     'ComponentStatusz': Gate(36, (36, None)),
+    'ConstrainedImpersonation': Gate(36, (35, None)),
     'ContainerRestartRules': Gate(35, (34, None)),
     'ContainerStopSignals': Gate(None),
     'CoordinatedLeaderElection': Gate(None),
@@ -62,6 +64,7 @@ GATES = {
     'EmptyDirVolumeMode': Gate(None),
     'EnvFiles': Gate(35, (35, None)),
     'EvictionRequestAPI': Gate(None),
+    'ExcludeAdmissionWebhookVirtualResources': Gate(37),
     'ExtendWebSocketsToKubelet': Gate(36),
     'GenericWorkload': Gate(None),
     'GRPCContainerProbeTLS': Gate(None),
@@ -78,6 +81,7 @@ GATES = {
     'KubeletCrashLoopBackOffMax': Gate(35, (33, None)),
     'KubeletEnsureSecretPulledImages': Gate(35, (33, None)),
     'KubeletInUserNamespace': Gate(37, (37, None)),
+    'ManifestBasedAdmissionControlConfig': Gate(37, (36, None)),
     'MatchLabelKeysInPodTopologySpreadSelectorMerge': Gate(34, (34, None)),
     'MaxUnavailableStatefulSet': Gate(37, (35, None)),
     'MutableCSINodeAllocatableCount': Gate(35),
@@ -92,6 +96,7 @@ GATES = {
     'PodLevelResourcesFixDefaulting': Gate(37, (37, None)),
     'PodLevelResourcesFixKubeletQOSClass': Gate(37),
     'PodObservedGenerationTracking': Gate(34, (33, 34)),
+    'PodTopologyLabelsAdmission': Gate(35, (34, None)),
     'PreferSameTrafficDistribution': Gate(34, (33, 34)),
     'PreventStaticPodAPIReferences': Gate(34, (34, 36)),
     'RelaxedServiceNameValidation': Gate(36, (34, 36)),
@@ -103,9 +108,12 @@ GATES = {
     'StorageCapacityScoring': Gate(37, (33, None)),
     'StorageVersionMigrator': Gate(37),
     'StrictIPCIDRValidation': Gate(36, (33, None)),
+    'TokenRequestServiceAccountUIDValidation': Gate(34),
     'VolumeAttributesClass': Gate(34),
     'VolumeBindMountOptions': Gate(None),
     'VolumeLimitScaling': Gate(37),
+    'WatchList': Gate(34),
+    'WatchListCompression': Gate(37, (37, None)),
     'WorkloadWithJob': Gate(None),
 }
 """Upstream's feature gates, by its names and in alphabetical order."""
@@ -173,6 +181,13 @@ RULES: dict[str, Gate] = {
     'device health may name the claim of an extended resource': Gate(37),
     'more errors match declarative validation': Gate(37),
     # Authentication, authorization and admission.
+    'mirror pods may refer to no object of any kind': Gate(34),
+    'admission has a plugin for declared features': Gate(35),
+    'admission has plugins for pod groups': Gate(36),
+    'admission refuses a resize beyond the node': Gate(36),
+    'audit rules may name all groups': Gate(36),
+    'names of admission manifests get a warning': Gate(36),
+    'the audit log lists all failed validations': Gate(37),
     # Custom resources and CEL.
     'CEL has list extensions': Gate(34),
     'creates under a terminating CRD are forbidden': Gate(34),

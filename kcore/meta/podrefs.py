@@ -14,11 +14,32 @@ SECRET_FIELDS = {
     'scaleIO': 'secretRef', 'storageos': 'secretRef', 'csi': 'nodePublishSecretRef',
 }  # fmt: skip
 """Volumes that name a Secret, and in which field."""
+_NEEDED = {
+    'csi': 'csidrivers (via CSI volumes)', 'glusterfs': 'endpoints (via glusterFS volumes)',
+    'persistentVolumeClaim': 'persistentvolumeclaims', 'ephemeral': 'persistentvolumeclaims (via ephemeral volumes)',
+    'serviceAccountToken': 'serviceaccounts (via projected volumes)', 'clusterTrustBundle': 'clustertrustbundles',
+    'podCertificate': 'podcertificates',
+}  # fmt: skip
 
 
 def named_in(spec: Obj, pod: str) -> set[tuple[str, str]]:
     """(resource, name) of the Secrets, ConfigMaps and claims that a pod's spec names."""
     return {*_of_volumes(spec, pod), *_of_containers(spec)}
+
+
+def api_reference(spec: Obj) -> str:
+    """The first resource of the API that a pod needs, in upstream's words; empty if it needs none.
+
+    Source: pkg/api/pod/util.go (HasAPIObjectReference).
+    """
+    named = {resource for resource, _ in named_in(spec, '')}
+    found = ['serviceaccounts'] if spec.get('serviceAccountName') else []
+    found += [resource for resource in ('secrets', 'configmaps') if resource in named]
+    found += ['resourceclaims'] if spec.get('resourceClaims') else []
+    for volume in spec.get('volumes') or ():
+        sources = [volume, *((volume.get('projected') or {}).get('sources') or ())]
+        found += [_NEEDED[field] for source in sources for field in source if field in _NEEDED]
+    return found[0] if found else ''
 
 
 def _of_volumes(spec: Obj, pod: str) -> Iterator[tuple[str, str]]:

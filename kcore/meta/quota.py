@@ -213,7 +213,7 @@ def best_effort(spec: Obj) -> bool:
     containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
     return not any(
         name in {'cpu', 'memory'} and amount > 0
-        for c in containers
+        for c in ([spec] if spec.get('resources') else containers)
         for side in ('requests', 'limits')
         for name, amount in exactly((c.get('resources') or {}).get(side)).items()
     )

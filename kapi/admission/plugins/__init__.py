@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from kapi.admission.chain import Chain
-from kapi.admission.matching import Equivalents, Selection
+from kapi.admission.matching import Equivalents, Selection, Static
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
 from kapi.admission.plugins.certificates import (
     CertificateApproval,
@@ -27,6 +27,7 @@ from kapi.admission.plugins.mutating_policy import MutatingPolicies
 from kapi.admission.plugins.namespace_lifecycle import NamespaceLifecycle
 from kapi.admission.plugins.node_restriction import NodeRestriction
 from kapi.admission.plugins.owner_references import Find, OwnerReferences
+from kapi.admission.plugins.pod_resize import NodeDeclaredFeatureValidator, PodResizeValidator
 from kapi.admission.plugins.pod_security import PodSecurity
 from kapi.admission.plugins.priority import Priority
 from kapi.admission.plugins.rbac_escalation import RbacEscalation
@@ -36,6 +37,7 @@ from kapi.admission.plugins.service_account import ServiceAccount
 from kapi.admission.plugins.storage_protection import StorageProtection
 from kapi.admission.plugins.taint_nodes import TaintNodesByCondition
 from kapi.admission.plugins.token_secret import TokenSecret
+from kapi.admission.plugins.topology_labels import PodTopologyLabels
 from kapi.admission.plugins.validating_policy import ValidatingPolicies
 from kapi.admission.plugins.webhooks import Conform, MutatingWebhooks, ValidatingWebhooks
 from kapi.admission.switches import Switches
@@ -72,13 +74,14 @@ class Needs:
     """The structural schema of a type, by which apply configurations of policies merge."""
     kinds: Iterable[Kind]
     gates: Gates
+    static: Static
 
 
 def chain(needs: Needs, switches: Switches) -> Chain:
     """Build the admission chain from the enabled plugins. Raises BadSetting, BadModule."""
     cache = needs.cache
     authz = needs.authz
-    selection = Selection(cache, needs.equivalents)
+    selection = Selection(cache, needs.equivalents, needs.static)
     return Chain(switches.chosen((
         NamespaceLifecycle(cache),
         DeviceTaintTimes(needs.env),
@@ -86,10 +89,10 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         LimitRanger(cache),
         ServiceAccount(cache, needs.env),
         TokenSecret(cache, needs.tokens),
-        NodeRestriction(cache, authz),
+        NodeRestriction(cache, authz, needs.gates),
         TaintNodesByCondition(),
         AlwaysPullImages(),
-        PodSecurity(cache),
+        PodSecurity(cache, needs.gates),
         MachinePrograms(),
         Priority(cache),
         DefaultTolerationSeconds(),
@@ -104,6 +107,9 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         CertificateSubjectRestriction(),
         DefaultIngressClass(cache),
         DenyServiceExternalIPs(),
+        PodTopologyLabels(cache),
+        NodeDeclaredFeatureValidator(cache, needs.gates),
+        PodResizeValidator(cache, needs.gates),
         FaultRules(cache, needs.kinds),
         RbacEscalation(authz, needs.rbac),
         InProcess.load(switches.modules),
@@ -114,9 +120,9 @@ def chain(needs: Needs, switches: Switches) -> Chain:
             cache, needs.env, needs.webhooks, authz, selection=selection, conform=needs.conform
         ),
         ValidatingPolicies(
-            cache, needs.find_kind, authz, selection=selection,
+            cache, needs.find_kind, authz, selection=selection, gates=needs.gates,
             checking=TypeChecking(needs.find_resource, needs.node, needs.gates),
         ),
         ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
         ResourceQuota(cache, needs.env, needs.gates),
-    )))  # fmt: skip
+    ), needs.gates))  # fmt: skip

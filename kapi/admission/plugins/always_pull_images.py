@@ -20,10 +20,20 @@ class AlwaysPullImages(Plugin):
     async def mutate(self, a: Attributes) -> None:
         for c in _with_new_images(a):
             c['imagePullPolicy'] = 'Always'
+        for volume in _image_volumes(a):
+            volume['image']['pullPolicy'] = 'Always'
 
     async def validate(self, a: Attributes) -> None:
         if found := [c for c in _with_new_images(a) if c.get('imagePullPolicy') != 'Always']:
             raise a.forbidden(f'{named(found)} must set imagePullPolicy to "Always"')
+        for volume in _image_volumes(a):
+            if volume['image'].get('pullPolicy') != 'Always':
+                raise a.forbidden(f'volume "{volume["name"]}" must set image.pullPolicy to "Always"')
+
+
+def _image_volumes(a: Attributes) -> list[Obj]:
+    """The image volumes of a new pod. An update cannot change them."""
+    return [] if a.old else [v for v in spec_of(a.obj or {}).get('volumes') or () if 'image' in v]
 
 
 def _with_new_images(a: Attributes) -> list[Obj]:

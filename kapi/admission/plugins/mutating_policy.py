@@ -13,7 +13,7 @@ from typing import Any
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions, Undecided
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.admission.matching import Selection, exempt
+from kapi.admission.matching import Selection
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.plugins.webhooks import Conform
 from kapi.admission.policies import Bound, Policies, denial
@@ -42,12 +42,12 @@ class MutatingPolicies(Plugin):
     ) -> None:  # fmt: skip
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
-        self.configuration = self._policies.bindings
+        self.configuration = self._policies.configuration
         self._conform = conform
         self._node = node
 
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None or exempt(a):
+        if a.obj is None:
             return
         again: list[Bound] = []
         """The policies to reinvoke: they ask for it, and the object has changed since they ran."""

@@ -13,9 +13,10 @@ from kapi.authz.node import node_of
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.contracts import simulation
+from kcore.features.gates import Gates
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import Obj, get_path, spec_of
-from kcore.meta.podrefs import named_in
+from kcore.meta.objects import Obj, get_path, spec_of, status_of
+from kcore.meta.podrefs import api_reference, named_in
 
 RESTRICTED = 'node-restriction.kubernetes.io'
 KUBELET_LABELS = frozenset({
@@ -25,6 +26,11 @@ KUBELET_LABELS = frozenset({
     'beta.kubernetes.io/arch', 'beta.kubernetes.io/os',
 })  # fmt: skip
 AUDIENCE_VERB = 'request-serviceaccounts-token-audience'
+CLAIM_STATUSES = {
+    'resourceClaimStatuses': 'resource claim statuses',
+    'extendedResourceClaimStatus': 'extended resource claim status',
+}
+"""The fields of a pod's status that decide which claims its node may read."""
 KUBELET_PREFIXES = ('kubelet.kubernetes.io', 'node.kubernetes.io')
 
 
@@ -32,8 +38,9 @@ class NodeRestriction(Plugin):
     name = 'NodeRestriction'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'DELETE'})
 
-    def __init__(self, cache: Cache, authz: union.Union) -> None:
+    def __init__(self, cache: Cache, authz: union.Union, gates: Gates) -> None:
         self._cache = cache
+        self._gates = gates
         self._authz = authz
 
     async def validate(self, a: Attributes) -> None:
@@ -52,12 +59,17 @@ class NodeRestriction(Plugin):
                 await self._check_token(a, node)
             case ('coordination.k8s.io', 'leases') if a.namespace != 'kube-node-lease' or a.name != node:
                 raise self._refusal(a, f'can only access node lease with the same name as the requesting node "{node}"')
+            case ('resource.k8s.io', 'resourceslices') if spec_of(a.old or a.obj or {}).get('nodeName') != node:
+                why = 'ResourceSlice with the same NodeName as the requesting node'
+                raise a.forbidden(f'can only {a.operation.lower()} {why}')
             case ('storage.k8s.io', 'csinodes') if a.name != node:
                 raise self._refusal(a, f'can only access CSINode with the same name as the requesting node "{node}"')
 
     def _simulated_node(self, a: Attributes) -> str:
         """The simulator acts as the simulated node that the request is about."""
         node = spec_of(a.old or {}).get('nodeName', '') if a.kind.resource == PODS else a.name
+        if a.is_for('resource.k8s.io', 'resourceslices'):
+            node = spec_of(a.old or a.obj or {}).get('nodeName', '')
         if a.kind.resource == NODES:
             known = a.old or a.obj
         else:  # a Node that was just created or deleted is judged by its name
@@ -97,6 +109,9 @@ class NodeRestriction(Plugin):
                 raise self._refusal(a, f'node "{node}" may only update the status of pods')
             if _labels(a.obj or {}) != _labels(a.old or {}):
                 raise self._refusal(a, f'node "{node}" cannot update labels through pod status')
+            for field, what in CLAIM_STATUSES.items():
+                if status_of(a.obj or {}).get(field) != status_of(a.old or {}).get(field):
+                    raise self._refusal(a, f'node "{node}" cannot update {what}')
 
     async def _check_mirror(self, a: Attributes, node: str) -> None:
         """Check a mirror pod: it must belong to the node that creates it, and refer to no other object."""
@@ -124,6 +139,8 @@ class NodeRestriction(Plugin):
         named = sorted({resource for resource, _ in named_in(spec, a.name)})
         if spec.get('serviceAccountName'):
             named.insert(0, 'a service account')
+        if self._gates.is_open('mirror pods may refer to no object of any kind'):
+            named = [*filter(None, [api_reference(spec)])]
         if named:
             raise self._refusal(a, f'node "{node}" can not create pods that reference {named[0]}')
 

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.admission.podsecurity.checks import LATEST, LEVELS, Level, version_of, violations
+from kapi.admission.podsecurity.checks import LEVELS, Level, Version, version_of, violations
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.errors import InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kcore.contracts.programs import NETWORK
+from kcore.features.gates import Gates
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
 
@@ -33,8 +34,10 @@ class PodSecurity(Plugin):
     about = frozenset({('', 'namespaces'), ('', 'pods'), *TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers', 'resize'})
 
-    def __init__(self, cache: Cache) -> None:
+    def __init__(self, cache: Cache, gates: Gates) -> None:
         self._cache = cache
+        self._latest: Version = (1, gates.minor)
+        """The standards are numbered as the releases, and `latest` names those of the served one."""
 
     async def validate(self, a: Attributes) -> None:
         if a.obj is None:
@@ -43,12 +46,12 @@ class PodSecurity(Plugin):
         if a.subresource and not pod:
             return
         if a.is_for('', 'namespaces'):
-            _check_labels(a.obj, a.old)
-            a.warnings += [*_later_versions(a.obj, a.old), *self._tightened(a.obj, a.old)]
+            _check_labels(a.obj, a.old, self._latest)
+            a.warnings += [*_later_versions(a.obj, a.old, self._latest), *self._tightened(a.obj, a.old)]
             return
         labels = self._labels(a.namespace)
         if any(key.startswith(PREFIX) for key in labels) and not (pod and a.old and _judged(a.obj) == _judged(a.old)):
-            _judge(a, labels, a.obj if pod else template_of(a.obj), pod=pod)
+            _judge(a, labels, a.obj if pod else template_of(a.obj), self._latest, pod=pod)
 
     def _tightened(self, namespace: Obj, old: Obj | None) -> Iterator[str]:
         """Warnings about existing pods that a newly raised `enforce` level would refuse."""
@@ -56,8 +59,9 @@ class PodSecurity(Plugin):
         if old is None or (version == version_before and LEVELS.index(level) <= LEVELS.index(before)):
             return
         name, faulty = name_of(namespace), defaultdict[str, list[str]](list)
+        standards = version_of(version, self._latest) or self._latest
         for entry in islice(self._cache.resource('/registry/pods/').select(f'/registry/pods/{name}/'), PODS_MAX):
-            if broken := violations(level, version_of(version) or LATEST, entry.obj['metadata'], spec_of(entry.obj)):
+            if broken := violations(level, standards, entry.obj['metadata'], spec_of(entry.obj)):
                 faulty[', '.join(dict.fromkeys(v.reason for v in broken))].append(name_of(entry.obj))
         if faulty:
             yield f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{level}:{version}"'
@@ -80,10 +84,11 @@ def _policy(labels: Obj, mode: str) -> tuple[Level, str]:
     return (level if level in LEVELS else 'privileged'), version or 'latest'
 
 
-def _judge(a: Attributes, labels: Obj, template: Obj, *, pod: bool) -> None:
+def _judge(a: Attributes, labels: Obj, template: Obj, latest: Version, *, pod: bool) -> None:
     @lru_cache
     def broken(level: Level, version: str) -> str:
-        found = violations(level, version_of(version) or LATEST, template.get('metadata') or {}, spec_of(template))
+        standards = version_of(version, latest) or latest
+        found = violations(level, standards, template.get('metadata') or {}, spec_of(template))
         return f'PodSecurity "{level}:{version}": {", ".join(map(str, found))}' if found else ''
 
     if text := broken(*_policy(labels, 'audit')):
@@ -106,17 +111,17 @@ def _judged(pod: Obj) -> tuple[object, ...]:
     return images, annotations_of(pod).get(NETWORK)
 
 
-def _later_versions(namespace: Obj, old: Obj | None) -> Iterator[str]:
+def _later_versions(namespace: Obj, old: Obj | None, latest: Version) -> Iterator[str]:
     for key in (f'{PREFIX}{mode}-version' for mode in MODES):
         version = labels_of(namespace).get(key, '')
-        if version != labels_of(old or {}).get(key) and (version_of(version) or LATEST) > LATEST:
+        if version != labels_of(old or {}).get(key) and (version_of(version, latest) or latest) > latest:
             yield (
                 f'metadata.labels[{key}]: these standards need Kubernetes {version[1:]}; '
-                f'Kubernetes {LATEST[0]}.{LATEST[1]} applies its own instead'
+                f'Kubernetes {latest[0]}.{latest[1]} applies its own instead'
             )
 
 
-def _check_labels(namespace: Obj, old: Obj | None) -> None:
+def _check_labels(namespace: Obj, old: Obj | None, latest: Version) -> None:
     """Validate the pod security labels that changed.
 
     An invalid label that is already stored does not block an update.
@@ -127,7 +132,7 @@ def _check_labels(namespace: Obj, old: Obj | None) -> None:
     for mode in MODES:
         for key, good, why in (
             (f'{PREFIX}{mode}', LEVELS.__contains__, 'must be one of privileged, baseline, restricted'),
-            (f'{PREFIX}{mode}-version', version_of, 'must be "latest" or "v1.x"'),
+            (f'{PREFIX}{mode}-version', partial(version_of, latest=latest), 'must be "latest" or "v1.x"'),
         ):
             if key in labels and labels[key] != before.get(key) and not good(labels[key]):
                 broken.append(Invalid(f'metadata.labels[{key}]', f'Invalid value: "{labels[key]}": {why}'))

@@ -14,16 +14,18 @@ import orjson
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin
-from kapi.admission.matching import CONFIGURATION_GROUP, Selection, exempt
+from kapi.admission.matching import CONFIGURATION_GROUP, Selection
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.policies import Bound, Policies, PolicyError, denial
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Union
 from kapi.storage.cache import Cache
+from kcore.features.gates import Gates
 from kcore.meta.objects import status_of
 
 ANNOTATION_CHARS_MAX = 10 * 1024
+FAILURES, FAILURES_MAX = 'validation.policy.admission.k8s.io/validation_failure', 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +44,13 @@ class ValidatingPolicies(Plugin):
 
     def __init__(
         self, cache: Cache, find: Find, authz: Union, *, checking: TypeChecking,
-        selection: Selection,
+        selection: Selection, gates: Gates,
     ) -> None:  # fmt: skip
+        self._lists_all = gates.is_open('the audit log lists all failed validations')
         self._checking = checking
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
-        self.configuration = self._policies.bindings
+        self.configuration = self._policies.configuration
 
     def concerns(self, phase: Phase, a: Attributes) -> Concern:
         if phase == 'mutate':
@@ -62,8 +65,6 @@ class ValidatingPolicies(Plugin):
             new['typeChecking'] = self._checking.status(a.obj)
 
     async def validate(self, a: Attributes) -> None:
-        if exempt(a):
-            return
         decisions = Decisions(self._authz, a)
         denials: list[Broken] = []
         for bound in self._policies.bound(a):
@@ -100,7 +101,9 @@ class ValidatingPolicies(Plugin):
                 'message': broken.message, 'policy': bound.name, 'binding': bound.binding['metadata']['name'],
                 'expressionIndex': broken.index, 'validationActions': actions,
             }  # fmt: skip
-            a.annotations['validation.policy.admission.k8s.io/validation_failure'] = orjson.dumps([told]).decode()
+            listed = orjson.loads(a.annotations.get(FAILURES, '[]')) if self._lists_all else []
+            if told not in listed and len(listed) < FAILURES_MAX:  # a policy may be evaluated again
+                a.annotations[FAILURES] = orjson.dumps([*listed, told]).decode()
         return [Broken(f'{bound.title} denied request: {broken.message}', broken.reason)] if 'Deny' in actions else []
 
 

@@ -27,7 +27,6 @@ from kapi.authz.union import Union
 from kapi.errors import ApiError, Denied, Forbidden, InternalError
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
-from kapi.storage.resource import ResourceCache
 from kcore.env import Env
 from kcore.meta import patch as patches
 from kcore.meta.gvk import Resource
@@ -59,7 +58,7 @@ class _Webhooks(Plugin):
     """The base of both webhook plugins: selects the webhooks that match a write, and calls one."""
 
     operations = frozenset(OPERATIONS)
-    plural = ''
+    configured_by = ''
     kind = ''
     """The type of webhook, as audit annotations spell it."""
 
@@ -69,19 +68,17 @@ class _Webhooks(Plugin):
     ) -> None:  # fmt: skip
         self._env = env
         self._client = client
-        self.configuration: ResourceCache = cache.resource(f'/registry/{CONFIGURATION_GROUP}/{self.plural}/')
+        self._stored = cache.resource(f'/registry/{CONFIGURATION_GROUP}/{self.configured_by.lower()}s/')
+        self.configuration = None if self.configured_by in selection.static else self._stored
         self._selection = selection
         self._authz = authz
 
     def hooks(self, a: Attributes) -> Iterator[Hook]:
-        """All configured webhooks in order; none if the write is exempt from webhooks."""
-        if exempt(a):
-            return
-        index = 0
-        for entry in self.configuration.select(self.configuration.prefix):
-            for spec in entry.obj.get('webhooks') or ():
-                yield Hook(spec, entry.obj['metadata']['name'], index)
-                index += 1
+        """The webhooks from files and then those of the API, unless the write is exempt from them."""
+        found = [] if exempt(a, static=True) else [*self._selection.static.get(self.configured_by, {}).values()]
+        found += [] if exempt(a) else [entry.obj for entry in self._stored.select(self._stored.prefix)]
+        hooks = ((spec, obj['metadata']['name']) for obj in found for spec in obj.get('webhooks') or ())
+        return (Hook(spec, name, index) for index, (spec, name) in enumerate(hooks))
 
     async def seen(self, hook: Hook, a: Attributes, decisions: Decisions) -> Attributes | None:
         """The write in the version that the webhook asks for; None if the webhook does not match it.
@@ -153,7 +150,7 @@ def _denial(webhook: str, told: Obj) -> Denied:
 
 class MutatingWebhooks(_Webhooks):
     name = 'MutatingAdmissionWebhook'
-    plural = 'mutatingwebhookconfigurations'
+    configured_by = 'MutatingWebhookConfiguration'
     kind = 'mutation'
 
     def __init__(
@@ -242,7 +239,7 @@ class MutatingWebhooks(_Webhooks):
 
 class ValidatingWebhooks(_Webhooks):
     name = 'ValidatingAdmissionWebhook'
-    plural = 'validatingwebhookconfigurations'
+    configured_by = 'ValidatingWebhookConfiguration'
     kind = 'validating'
 
     async def validate(self, a: Attributes) -> None:

@@ -30,8 +30,6 @@ class Violation:
 
 
 Version = tuple[int, int]
-LATEST: Version = (1, 33)
-"""The version that `latest` means: that of the served API. A later version in a label is treated as this one."""
 NEVER: Version = (1 << 16, 0)
 WINDOWS_KNOWN: Version = (1, 25)
 """From this version on, Windows pods need not set Linux-only fields."""
@@ -42,10 +40,10 @@ Check = Callable[[Obj, Obj, Version], 'Violation | None']
 """A check takes the metadata and spec of a pod or template, and the version of the standards."""
 
 
-def version_of(text: str) -> Version | None:
+def version_of(text: str, latest: Version) -> Version | None:
     """Parse a version such as `latest` or `v1.25`; None for anything else."""
     if text == 'latest':
-        return LATEST
+        return latest
     found = _VERSION.fullmatch(text)
     return (1, int(found[1])) if found else None
 

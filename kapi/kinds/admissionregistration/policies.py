@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from kapi.kinds.admissionregistration.base import ConfigurationStrategy
 from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.matching import check_match, default_match
-from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
+from kapi.kinds.base import ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.rules import check_selector
 from kcore.cel.names import RESERVED
@@ -12,8 +13,7 @@ from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
 
 
-class PolicyStrategy(BuiltinStrategy):
-    unconditional_update = False
+class PolicyStrategy(ConfigurationStrategy):
     matches_deletes = True
 
     def default(self, obj: Obj) -> None:
@@ -39,8 +39,7 @@ class PolicyStrategy(BuiltinStrategy):
                 variable['name'].matches(_identifier)
 
 
-class PolicyBindingStrategy(BuiltinStrategy):
-    unconditional_update = False
+class PolicyBindingStrategy(ConfigurationStrategy):
     matches_deletes = True
 
     def default(self, obj: Obj) -> None:

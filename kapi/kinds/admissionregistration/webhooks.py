@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
+from kapi.admission.matching import REVIEWS
+from kapi.kinds.admissionregistration.base import ConfigurationStrategy
 from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.matching import check_match, default_match
-from kapi.kinds.base import BuiltinStrategy, put_defaults
+from kapi.kinds.base import put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.printing import AGE, count_of
 from kapi.registry.kind import Col
@@ -20,8 +22,7 @@ MAX_TIMEOUT_S = 30
 COLUMNS = (Col('Webhooks', count_of('webhooks'), 'integer', description='Number of webhooks.'), AGE)
 
 
-class WebhooksStrategy(BuiltinStrategy):
-    unconditional_update = False
+class WebhooksStrategy(ConfigurationStrategy):
     tells_empty = ('webhooks',)
 
     def __init__(self, *, mutating: bool = False) -> None:
@@ -53,6 +54,14 @@ class WebhooksStrategy(BuiltinStrategy):
             expressions.conditions(hook['matchConditions'])
             check_review_versions(hook['admissionReviewVersions'], missing='must specify one of v1, v1beta1')
             check_client(hook['clientConfig'])
+
+    def warn(self, obj: Field) -> None:
+        super().warn(obj)
+        for hook in obj['webhooks'] if self.gates.is_open('ExcludeAdmissionWebhookVirtualResources') else ():
+            for rule in hook['rules']:
+                groups = [group for group in REVIEWS if group in rule['apiGroups']]
+                for resource in (f'{r}.{g}' for g in groups for r in REVIEWS[g] if r in rule['resources']):
+                    rule.warn(f'{resource} is excluded from admission webhooks; this rule will have no effect')
 
 
 def _hook_name(name: str) -> names.Complaints:

@@ -43,15 +43,18 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
     target = binding.get('target') or {}
     pods = ctx.server.catalog.find('', 'v1', 'pods')
     assert pods is not None
-    now = ctx.server.env.clock.wall()
+    now, gates = ctx.server.env.clock.wall(), ctx.server.gates
+    copied = ('annotations', 'labels') if gates.is_open('PodTopologyLabelsAdmission') else ('annotations',)
 
     async def transform(pod: Obj) -> Obj:
         _check(pod, binding, name)
         pod['spec']['nodeName'] = target['name']
-        given = binding['metadata'].get('annotations')
-        if given:
-            pod['metadata'].setdefault('annotations', {}).update(given)
+        for field in copied:
+            if given := binding['metadata'].get(field):
+                pod['metadata'].setdefault(field, {}).update(given)
         set_condition(pod, 'PodScheduled', 'True', now)
+        if gates.is_open('ClearingNominatedNodeNameAfterBinding'):
+            pod['status'].pop('nominatedNodeName', None)
         return pod
 
     write = Write(ctx.user, options, ctx.warnings, rules=_Assignment(), recorded=True, admitted=True)

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from typing import NoReturn
 
 import orjson
 
-from kapi.errors import NotFound
+from kapi.authz.union import Attributes
+from kapi.errors import Conflict, Forbidden, InvalidObject, NotFound
 from kapi.registry.alias import stored_kind
+from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects
-from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, list_options
+from kapi.registry.options import UNSAFE, DeleteOptions, WriteOptions, delete_options, list_options
 from kapi.registry.write import Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
@@ -24,24 +27,36 @@ from kcore.meta.objects import Obj
 
 
 async def read_options(ctx: Context) -> DeleteOptions:
-    data = await read_body(ctx)
-    if not data:
-        return delete_options(ctx.info.query, None)
-    media = body_media(ctx.raw.headers.get('Content-Type', ''))
-    if media == PROTOBUF:
-        return delete_options(ctx.info.query, ctx.server.schemas.decode_protobuf(data))
-    body, _ = await parsed(ctx, data, media)
-    return delete_options(ctx.info.query, body)
+    body = None
+    if data := await read_body(ctx):
+        media = body_media(ctx.raw.headers.get('Content-Type', ''))
+        body = ctx.server.schemas.decode_protobuf(data) if media == PROTOBUF else (await parsed(ctx, data, media))[0]
+    knows_unsafe = ctx.server.gates.is_open('AllowUnsafeMalformedObjectDeletion')
+    return delete_options(ctx.info.query, body, knows_unsafe=knows_unsafe)
 
 
 async def delete(ctx: Context, kind: Kind) -> Reply:
     options = await read_options(ctx)
     namespace = namespace_of(ctx, kind)
+    if options.unsafe:
+        await _refuse_unsafe(ctx, kind, namespace)
     write = _write(ctx, kind, options)
     entry, gone = await builtins.delete(ctx, stored_kind(kind), (namespace, ctx.info.name), options, write)
     if gone and not kind.strategy.returns_deleted_object:
         return Reply(orjson.dumps(_success(kind, entry.obj)))
     return entry_reply(ctx, kind, entry, 202 if options.reports_waiting and not gone else 200)
+
+
+async def _refuse_unsafe(ctx: Context, kind: Kind, namespace: str) -> NoReturn:
+    """An unsafe deletion removes only an object that cannot be read, and a running server has read them all."""
+    ctx.annotations['apiserver.k8s.io/unsafe-delete-ignore-read-error'] = ''
+    r, name, verb = kind.resource, ctx.info.name, 'unsafe-delete-ignore-read-errors'
+    question = Attributes(ctx.user, verb, r.group, r.version, r.plural, '', namespace, name)
+    decision = await ctx.server.authz.decide(question)
+    if decision.verdict != 'allow':
+        raise Forbidden.on(r, name, f'not permitted to do "{verb}", reason: {decision.reason}')
+    await ctx.server.registry.get(stored_kind(kind), namespace, name)
+    raise Conflict.of(r, name, 'unsafe deletion is not allowed because the object is decodable from storage')
 
 
 def _write(ctx: Context, kind: Kind, options: DeleteOptions) -> Write:
@@ -67,6 +82,9 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     A limit is that of one page: the rest stays, and the answer says where it goes on.
     """
     options = await read_options(ctx)
+    if options.unsafe:
+        why = 'is not allowed with DELETECOLLECTION, try again after removing the option'
+        raise InvalidObject('DeleteOptions', 'meta.k8s.io', '', [invalid(UNSAFE, options.unsafe, why)])
     wanted = replace(list_options(ctx.info.query), watch=False)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), wanted)
     write = _write(ctx, kind, options)

@@ -16,10 +16,12 @@ from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
 from kcore.meta.gvk import NODES, PODS, SECRETS, Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, uid_of
 from kcore.meta.times import format_time
 
 TOKEN_REQUESTS = Kind(Resource('authentication.k8s.io', 'v1', 'tokenrequests', 'TokenRequest'))
+_BY_KIND = Resource('authentication.k8s.io', 'v1', 'TokenRequest', '')
+"""How upstream's conflict names the resource."""
 LIFETIME_S = 3_600
 LIFETIME_S_MIN = 600
 LIFETIME_S_MAX = 1 << 32
@@ -37,6 +39,10 @@ async def token(ctx: Context, kind: Kind) -> Reply:
         broken = invalid('metadata.name', meta['name'], 'must match the service account name if specified')
         raise InvalidObject('TokenRequest', 'authentication.k8s.io', name, [broken])
     account = (await ctx.server.registry.get(kind, namespace, name)).obj
+    checks_uid = ctx.server.gates.is_open('TokenRequestServiceAccountUIDValidation')
+    if checks_uid and (given := meta.get('uid')) and given != uid_of(account):
+        why = f'the UID in the token request ({given}) does not match the UID of the service account'
+        raise Conflict.of(_BY_KIND, name, f'{why} ({uid_of(account)})')
     spec = request.setdefault('spec', {})
     lifetime_s = spec['expirationSeconds'] = spec.get('expirationSeconds') or LIFETIME_S
     _check_lifetime(lifetime_s)
@@ -46,6 +52,8 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     expires = ctx.server.env.clock.wall() + timedelta(seconds=lifetime_s)
     created = format_time(ctx.server.env.clock.wall())
     request['metadata'] = {'name': name, 'namespace': namespace, 'creationTimestamp': created}
+    if checks_uid:
+        request['metadata']['uid'] = uid_of(account)
     if options.dry_run:
         request['status'] = {'token': '', 'expirationTimestamp': format_time(expires)}
     else:

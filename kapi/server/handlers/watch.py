@@ -29,11 +29,12 @@ from kapi.schemas import protoencode
 from kapi.schemas.builtin import empty_metadata
 from kapi.server import audit, helm, websockets
 from kapi.server.context import Context
+from kapi.server.gzipstream import GzipStream
 from kapi.server.handlers.get import namespace_of
 from kapi.server.http2 import when_left
 from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
 from kapi.server.negotiation import JSON, PARTIAL, PROTOBUF, Form
-from kapi.server.respond import dump, protobuf_body, shown, warning_headers
+from kapi.server.respond import dump, protobuf_body, shown, takes_gzip, warning_headers
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry, Render, frame
@@ -101,7 +102,8 @@ def view_of(ctx: Context, kind: Kind) -> View:
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins)
-    if options.initial_events is not None and not any(mark in ctx.user_agent for mark in GO_CLIENTS):
+    is_early = options.initial_events is not None and not ctx.server.gates.is_open('WatchList')
+    if is_early and not any(mark in ctx.user_agent for mark in GO_CLIENTS):
         ctx.warnings.append(WATCH_LIST)
     selection = select(kind, options)
     view = view_of(ctx, kind)
@@ -112,7 +114,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     try:
         if kind.conversion is not None:
             initial = await _converted(kind.conversion, selection, initial)
-        response = _opened(ctx, watcher)
+        response = _opened(ctx, options, watcher)
         try:
             audit.started(ctx, response.status)
             await response.prepare(ctx.raw)
@@ -134,12 +136,15 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     return response.socket if isinstance(response, Messages) else response
 
 
-def _opened(ctx: Context, watcher: Watcher | None) -> Sink:
+def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None) -> Sink:
     if websockets.wanted(ctx.raw):
         return Lines(ctx.raw, on_left=watcher.wake if watcher is not None else None)
     media = JSON if ctx.form.media == JSON else f'{PROTOBUF};stream=watch'
-    response = web.StreamResponse(headers={'Content-Type': media, 'Audit-Id': ctx.audit_id,
-                                           'Cache-Control': 'no-cache, private', **ctx.answer_headers})  # fmt: skip
+    headers = {'Content-Type': media, 'Audit-Id': ctx.audit_id, 'Cache-Control': 'no-cache, private'}
+    headers |= ctx.answer_headers
+    is_list = options.initial_events and options.bookmarks
+    zipped = is_list and takes_gzip(ctx) and ctx.server.gates.is_open('WatchListCompression')
+    response = GzipStream(ctx.server.env, headers) if zipped else web.StreamResponse(headers=headers)
     response.headers[RELEASE_HEADER] = ctx.server.gates.text
     for value in warning_headers(ctx.warnings):
         response.headers.add('Warning', value)

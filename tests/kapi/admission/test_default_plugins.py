@@ -5,7 +5,11 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from kapi.admission.switches import Switches
+from kcore.features.gates import gates_of
+from kcore.tasks import BadSetting
 from tests.kapi.admission.test_plugins import CORE, label, pod
 
 PRIORITIES = '/apis/scheduling.k8s.io/v1/priorityclasses'
@@ -109,10 +113,13 @@ async def test_an_enforced_level_warns_about_templates_and_rechecks_a_running_po
     image = [{'op': 'replace', 'path': '/spec/containers/0/image', 'value': 'j'}]
     changed = api.patch(f'{CORE}/pods/p', image, headers={'Content-Type': 'application/json-patch+json'})
     assert 'violates PodSecurity' in await refusal(changed)
-    later = {'metadata': {'labels': {'pod-security.kubernetes.io/warn-version': 'v1.35'}}}
-    assert 'need Kubernetes 1.35' in (await api.patch(CORE, later)).headers['Warning']
+    later = {'metadata': {'labels': {'pod-security.kubernetes.io/warn-version': 'v1.99'}}}
+    assert 'need Kubernetes 1.99' in (await api.patch(CORE, later)).headers['Warning']
 
 
 def test_the_flags_accept_plugins_that_act_only_behind_a_closed_gate() -> None:
-    plugins = [SimpleNamespace(name='Priority')]
-    assert Switches(off=('PodTopologyLabels', 'ClusterTrustBundleAttest')).chosen(plugins) == plugins
+    plugins = [SimpleNamespace(name='Priority', gate=''), SimpleNamespace(name='Later', gate='WatchList')]
+    assert Switches(on=('Later',)).chosen(plugins, gates_of('1.33')) == plugins[:1]
+    assert Switches(off=('JobValidation',)).chosen(plugins, gates_of('1.36')) == plugins
+    with pytest.raises(BadSetting, match='JobValidation is unknown'):
+        Switches(off=('JobValidation',)).chosen(plugins, gates_of('1.35'))

@@ -15,6 +15,7 @@ from cryptography.x509.oid import NameOID
 
 from kapi.admission.podsecurity.checks import Level, violations
 from kapi.admission.switches import Switches
+from kcore.features.gates import DEFAULT
 from kcore.tasks import BadSetting
 
 CORE = '/api/v1/namespaces/default'
@@ -333,7 +334,7 @@ async def check_owners(world: Any, api: Any, enforced: bool) -> None:
     [
         (
             Switches(on=('Nonsense',)),
-            '--enable-admission-plugins: Nonsense is unknown; there are ClusterTrustBundleAttest, ',
+            '--enable-admission-plugins: Nonsense is unknown; there are DefaultIngressClass, ',
         ),
         (Switches(off=('RbacEscalation',)), '--disable-admission-plugins: RbacEscalation is unknown'),
         (Switches(on=('Priority',), off=('Priority',)), 'both name Priority'),
@@ -342,7 +343,7 @@ async def check_owners(world: Any, api: Any, enforced: bool) -> None:
 def test_unknown_or_contradictory_plugin_flags_are_refused(switches: Switches, why: str) -> None:
     plugins: Any = [SimpleNamespace(name=n) for n in ('Priority', 'DefaultIngressClass', 'RbacEscalation')]
     with pytest.raises(BadSetting, match=re.escape(why)):
-        switches.chosen(plugins)
+        switches.chosen(plugins, DEFAULT)
 
 
 async def test_a_plugin_can_be_turned_off(serve: Any) -> None:

@@ -522,17 +522,20 @@ async def test_webhook_calls_are_recorded_in_the_audit_log(
     assert f'patch.webhook.admission.k8s.io/{place}' not in account
 
 
-async def test_a_failed_policy_validation_is_recorded_in_the_audit_log(serve: Any, tmp_path: Any) -> None:
+@pytest.mark.parametrize(('release', 'listed'), [('1.36', [2]), ('1.37', [1, 2])])
+async def test_a_failed_policy_validation_is_recorded_in_the_audit_log(
+    serve: Any, tmp_path: Any, release: str, listed: list[int]
+) -> None:
     log = tmp_path / 'audit.log'
-    async with serve(audit_log_path=log) as world:
+    async with serve(audit_log_path=log, kubernetes_version=release) as world:
         api = await world.user('admin', 'system:masters')
-        rules = [{'expression': 'true'}, {'expression': 'object.data.k == "w"', 'message': 'no w'}]
+        rules = [{'expression': 'true'}, *[{'expression': 'object.data.k == "w"', 'message': 'no w'}] * 2]
         await enforce(api, policy(validations=rules), binding('Audit'))
         assert (await api.post(f'{CORE}/configmaps', configmap())).status == 201
     notes = orjson.loads(log.read_bytes().splitlines()[-1])['annotations']
     assert orjson.loads(notes['validation.policy.admission.k8s.io/validation_failure']) == [{
-        'message': 'no w', 'policy': 'p', 'binding': 'b', 'expressionIndex': 1, 'validationActions': ['Audit'],
-    }]  # fmt: skip
+        'message': 'no w', 'policy': 'p', 'binding': 'b', 'expressionIndex': n, 'validationActions': ['Audit'],
+    } for n in listed]  # fmt: skip
 
 
 async def test_an_admission_review_omits_empty_fields(api: Any, hook: Hook, authority: Any) -> None:

@@ -15,6 +15,7 @@ from kapi.audit.audit import EVERYTHING, AuditLog, BadPolicy, Policy, Rotation
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
 from kapi.server.audit import BODY_BYTES_MAX
+from kcore.features.gates import gates_of
 from tests.hush import MARK, leaks
 
 POLICY = """
@@ -214,7 +215,14 @@ def test_a_bad_audit_policy_is_refused_with_the_name_of_the_field(
     file = tmp_path / 'policy.yaml'
     file.write_text(text)
     with pytest.raises(BadPolicy, match=re.escape(why)):
-        Policy.load(file, env)
+        Policy.load(file, env, gates_of('1.35'))
+
+
+def test_a_rule_may_name_all_groups(tmp_path: Path, env: Any) -> None:
+    file = tmp_path / 'policy.yaml'
+    file.write_text("rules: [{level: Request, resources: [{group: '*', resources: [pods/log]}]}]")
+    policy = Policy.load(file, env, gates_of('1.36'))
+    assert [policy.decide(info, User('u')).level for info in (INFO, LIST)] == ['Request', 'None']
 
 
 def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: Path, env: Any) -> None:

@@ -190,7 +190,8 @@ async def test_a_node_writes_only_its_own_lease(nodes: Any) -> None:
     ({'spec': {'volumes': uses('configMap', 'ca')}}, 'configmaps'),
     ({'spec': {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]}}, 'persistentvolumeclaims'),
     ({'spec': {'imagePullSecrets': [{'name': 'sb'}]}}, 'secrets'),
-    ({'spec': {'serviceAccountName': 'app'}}, 'service account'),
+    ({'spec': {'serviceAccountName': 'app'}}, 'serviceaccounts'),
+    ({'spec': {'volumes': [{'name': 'v', 'csi': {'driver': 'd'}}]}}, 'csidrivers'),
     ({'spec': {'volumes': [{'name': 'v', 'cephfs': {'monitors': ['m'], 'secretRef': {'name': 'sb'}}}]}}, 'secrets'),
     ({'spec': {'volumes': [{'name': 'v', 'azureFile': {'secretName': 'sb', 'shareName': 's'}}]}}, 'secrets'),
 ])  # fmt: skip
@@ -208,3 +209,22 @@ async def test_a_mirror_pod_must_belong_to_its_node_and_refer_to_nothing_else(
     spec = {'nodeName': 'n1', 'containers': [{'name': 'c', 'image': 'i'}], **change.get('spec', {})}
     made = await one.post(f'{CORE}/pods', {'metadata': meta, 'spec': spec})
     assert (made.status, why in made.text) == (403 if why else 201, True), made.text
+
+
+async def test_a_node_reads_the_device_claims_of_its_pods_and_keeps_its_own_slices(nodes: Any, api: Any) -> None:
+    one, two = nodes
+    group = '/apis/resource.k8s.io/v1'
+    wanted = [{'name': 'a', 'resourceClaimName': 'named'}, {'name': 'b', 'resourceClaimTemplateName': 't'}]
+    await api.post(f'{CORE}/pods', pod('gpu', 'n1', resourceClaims=wanted))
+    made = {'status': {'resourceClaimStatuses': [{'name': 'b', 'resourceClaimName': 'made'}]}}
+    assert 'cannot update resource claim statuses' in (await one.patch(f'{CORE}/pods/gpu/status', made)).text
+    await api.patch(f'{CORE}/pods/gpu/status', made)
+    claims = [f'{group}/namespaces/default/resourceclaims{name}' for name in ('/named', '/made', '/other', '')]
+    assert [(await one.get(path)).status for path in claims] == [404, 404, 403, 403]
+    assert (await two.get(claims[0])).status == 403
+    slices, pool = f'{group}/resourceslices', {'name': 'p', 'generation': 1, 'resourceSliceCount': 1}
+    body = {'metadata': {'name': 's'}, 'spec': {'driver': 'example.com', 'nodeName': 'n1', 'pool': pool}}
+    for agent, expected in ((two, [403] * 4), (one, [201, 200, 403, 200])):
+        answers = [await agent.post(slices, body), await agent.get(f'{slices}?fieldSelector=spec.nodeName%3Dn1')]
+        answers += [await two.delete(f'{slices}/s'), await agent.delete(f'{slices}/s')]
+        assert [answer.status for answer in answers] == expected

@@ -127,3 +127,14 @@ async def test_the_audit_log_has_a_protobuf_list_and_an_error_as_json(serve, tmp
             assert (await ask(api, path))[1] == PROTOBUF
     events = [e for e in map(orjson.loads, log.read_bytes().splitlines()) if e['stage'] == 'ResponseComplete']
     assert [e['responseObject']['kind'] for e in events] == ['ConfigMapList', 'Status']
+
+
+async def test_a_streaming_list_of_metadata_ends_with_its_bookmark(api):
+    path = f'{CM}?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true'
+    async with api.watch(path, headers={'Accept': f'{JSON}{AS}PartialObjectMetadata'}) as line:
+        mark = (await line())['object']
+    assert mark['kind'] == 'PartialObjectMetadata'
+    assert mark['metadata']['annotations'] == {'k8s.io/initial-events-end': 'true'}
+    async with api.session.get(api.base + path, headers={'Accept': METADATA}) as reply:
+        kind, body = await event(reply)
+    assert (kind, b'PartialObjectMetadata' in body, b'k8s.io/initial-events-end' in body) == ('BOOKMARK', True, True)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import zlib
 from typing import Any
 
+import orjson
 import pytest
 import yaml
 from aiohttp import WSMsgType
@@ -267,6 +269,23 @@ async def test_watches_end_cleanly_when_the_server_stops(world: Any, api: Any) -
         world.server.cache.end_watches()
         with pytest.raises(EOFError):
             await event()
+
+
+async def test_a_compressed_streaming_list_is_one_gzip_member_that_can_be_read_event_by_event(
+    world: Any, api: Any
+) -> None:
+    await api.post(CM, {'metadata': {'name': 'large'}, 'data': {'k': 'x' * 100_000}})
+    query = 'watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true'
+    reader, text, sent = zlib.decompressobj(31), b'', 0
+    async with api.session.get(f'{api.base}{CM}?{query}', auto_decompress=False) as reply:
+        async for chunk in reply.content.iter_any():
+            text, sent = text + (new := reader.decompress(chunk)), sent + len(chunk)
+            if new.endswith(b'\n') and b'"small"' in text:
+                world.server.cache.end_watches()
+            elif new.endswith(b'\n') and b'initial-events-end' in text:
+                await api.post(CM, {'metadata': {'name': 'small'}})
+    assert [orjson.loads(line)['type'] for line in text.splitlines()] == ['ADDED', 'BOOKMARK', 'ADDED']
+    assert (reader.eof, reader.unused_data, sent < 5_000) == (True, b'', True)
 
 
 async def test_a_watch_list_marks_the_end_of_the_initial_events(api: Any) -> None:

@@ -1,0 +1,143 @@
+"""Webhooks and policies from files. They also apply to the API's own webhooks and policies, and can protect them.
+
+`--admission-control-config-file` names a directory for each plugin. Source: apiserver pkg/admission/plugin/manifest,
+pkg/admission/plugin/{policy,webhook}/manifest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, NoReturn
+
+import structlog
+
+from kapi.admission.matching import CONFIGURATION_GROUP, STATIC_SUFFIX
+from kapi.errors import ApiError
+from kcore import goyaml
+from kcore.env import Env
+from kcore.features.gates import Gates
+from kcore.meta.objects import Obj, get_path, name_of, spec_of
+from kcore.tasks import BadSetting
+
+log = structlog.get_logger('kapi.admission')
+FLAG = '--admission-control-config-file'
+API_VERSION = 'apiserver.config.k8s.io/v1'
+KINDS = {
+    'MutatingAdmissionWebhook': ('MutatingWebhookConfiguration',),
+    'ValidatingAdmissionWebhook': ('ValidatingWebhookConfiguration',),
+    'MutatingAdmissionPolicy': ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding'),
+    'ValidatingAdmissionPolicy': ('ValidatingAdmissionPolicy', 'ValidatingAdmissionPolicyBinding'),
+}
+"""The kinds that each plugin reads from its directory."""
+RELOAD_S = 5.0
+_BAD = (OSError, ApiError, *goyaml.ERRORS)
+
+Prepare = Callable[[Obj], Obj]
+"""Gives a manifest its defaults, and validates it as the API does. Raises ApiError."""
+
+
+class Manifests:
+    def __init__(self, file: Path, env: Env, gates: Gates, prepare: Prepare) -> None:
+        """Load the configuration and all its directories. Raises BadSetting."""
+        self._disk, self._prepare = env.disk, prepare
+        self._read: dict[str, dict[Path, bytes]] = {}
+        self.objects: dict[str, dict[str, Obj]] = {}
+        """The objects by kind and name, in the order of names. Only the kinds of configured plugins are keys."""
+        try:
+            self._directories = dict(self._configured(file))
+            if self._directories and not gates.is_open('ManifestBasedAdmissionControlConfig'):
+                raise ValueError('staticManifestsDir needs the feature gate ManifestBasedAdmissionControlConfig')
+            for plugin in self._directories:
+                self._load(plugin)
+        except _BAD as e:
+            raise BadSetting(f'{FLAG}: {e}') from None
+
+    async def run(self) -> NoReturn:
+        while True:
+            await asyncio.sleep(RELOAD_S)
+            self.reload()
+
+    def reload(self) -> None:
+        """Take over changed files. A directory with an error keeps its earlier objects."""
+        for plugin in self._directories:
+            try:
+                self._load(plugin)
+            except _BAD as e:
+                log.warning('admission manifests were not reloaded', plugin=plugin, err=str(e))
+
+    def _configured(self, file: Path) -> Iterator[tuple[str, Path]]:
+        match goyaml.load(self._disk.read(file)):
+            case {'apiVersion': str(version), 'kind': 'AdmissionConfiguration', 'plugins': list(plugins)} if (
+                version == API_VERSION
+            ):
+                pass
+            case _:
+                raise ValueError(f'{file} is not an AdmissionConfiguration of {API_VERSION} with plugins')
+        for plugin in plugins:
+            match plugin:
+                case {'name': str(name), 'configuration': dict(settings)} if name in KINDS:
+                    yield name, _directory(name, settings)
+                case {'name': str(name), 'path': str(path)} if name in KINDS:
+                    yield name, _directory(name, goyaml.load(self._disk.read(file.parent / path)))
+                case _:
+                    raise ValueError(f'only {", ".join(KINDS)} can be configured, each by a configuration or a path')
+
+    def _load(self, plugin: str) -> None:
+        directory = self._directories[plugin]
+        if not self._disk.exists(directory):
+            raise ValueError(f'{plugin}: there is no directory {directory}')
+        paths = sorted(directory / name for name in self._disk.listdir(directory))
+        files = {p: self._disk.read(p) for p in paths if p.suffix.lower() in {'.yaml', '.yml', '.json'} and p.is_file()}
+        if files == self._read.get(plugin):
+            return
+        self._read[plugin] = files  # also if they are invalid, so that the error is logged once
+        found: dict[str, dict[str, Obj]] = {kind: {} for kind in KINDS[plugin]}
+        for path, text in files.items():
+            try:
+                for manifest in _items(list(goyaml.load_all(text))):
+                    self._add(found, manifest)
+            except _BAD as e:
+                raise ValueError(f'{path}: {e}') from None
+        for name, binding in found.get(f'{plugin}Binding', {}).items():
+            if (policy := spec_of(binding)['policyName']) not in found[plugin]:
+                raise ValueError(f'binding "{name}" names the policy "{policy}", which is not in {directory}')
+        self.objects |= {kind: dict(sorted(objects.items())) for kind, objects in found.items()}
+
+    def _add(self, found: dict[str, dict[str, Obj]], manifest: Obj) -> None:
+        if manifest.get('apiVersion') != f'{CONFIGURATION_GROUP}/v1' or str(manifest.get('kind')) not in found:
+            raise ValueError(f'this directory may hold only {" and ".join(found)} of {CONFIGURATION_GROUP}/v1')
+        obj = self._prepare(manifest)
+        name, spec = name_of(obj), spec_of(obj)
+        if not name.endswith(STATIC_SUFFIX):
+            raise ValueError(f'the name "{name}" must end with "{STATIC_SUFFIX}"')
+        if name in found[obj['kind']]:
+            raise ValueError(f'the name "{name}" is used twice')
+        if 'paramKind' in spec or 'paramRef' in spec:
+            raise ValueError(f'"{name}" is in a file, so it cannot have parameters')
+        if any(get_path(hook, 'clientConfig.service') for hook in obj.get('webhooks') or ()):
+            raise ValueError(f'"{name}" is in a file, so its webhooks need a url instead of a service')
+        found[obj['kind']][name] = obj
+
+
+def _directory(plugin: str, settings: Any) -> Path:
+    match settings:
+        case {'staticManifestsDir': str(directory), **rest} if Path(directory).is_absolute():
+            if others := sorted(key for key, value in rest.items() if value and key not in {'apiVersion', 'kind'}):
+                raise ValueError(f'{plugin}: {others[0]} is not supported')
+            return Path(directory)
+    raise ValueError(f'{plugin}: staticManifestsDir must be an absolute path')
+
+
+def _items(documents: list[Any]) -> Iterator[Obj]:
+    """The objects in YAML documents, with lists taken apart."""
+    for document in documents:
+        match document:
+            case {'kind': str(kind), 'items': list(items)} if kind.endswith('List'):
+                typed = {'apiVersion': document.get('apiVersion'), 'kind': kind.removesuffix('List')}
+                yield from (typed | item for item in _items(items))
+            case dict():
+                yield document
+            case _ if document is not None:
+                raise ValueError('a manifest must be an object')

@@ -1,0 +1,135 @@
+"""Whether a user may act as another one.
+
+The verb `impersonate` allows any request as that user. A constrained mode needs `impersonate:MODE` on the identity, and
+`impersonate-on:MODE:VERB` on the request. Source: apiserver pkg/endpoints/filters/impersonation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from kapi.authn.service_account import GROUP as ACCOUNTS
+from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
+from kapi.authz.union import Attributes, Union, forbidden
+from kapi.errors import Forbidden
+from kcore.contracts.users import NODE_USER, NODES_GROUP
+from kcore.meta import names
+
+GROUP = 'authentication.k8s.io'
+PLAIN = 'impersonate'
+NODE_NAME = 'authentication.kubernetes.io/node-name'
+NODE_KEYS = 'authentication.kubernetes.io/associated-node-keys'
+MANY = 4
+"""From this many groups or extra values on, a constrained mode first asks for all of them at once."""
+
+
+async def impersonate(authz: Union, wanted: User, asked: Sequence[Attributes], *, modes: bool) -> tuple[User, str]:
+    """The user to act as, and the verb of the constrained mode that allowed it, if one did.
+
+    `asked` has the permissions that the request needs, each with the requester. Raises the first refusal, a Forbidden.
+    """
+    requester, refusals = asked[0].user, []
+    for mode in _modes(requester, wanted) if modes else ():
+        try:
+            return await _constrained(authz, mode, wanted, asked), f'{PLAIN}:{mode}'
+        except Forbidden as e:
+            refusals.append(e)
+    try:
+        await _need(authz, _identity(Attributes(requester, PLAIN, '', 'v1'), wanted))
+    except Forbidden as e:
+        raise (*refusals, e)[0] from None
+    return _with_groups(wanted), ''
+
+
+def _modes(requester: User, wanted: User) -> Iterator[str]:
+    """The modes that fit, the narrowest first. Of a node or a ServiceAccount, a request may give only the name."""
+    node, account = _node(wanted.name), _account(wanted.name)
+    if not node and not account:
+        yield 'user-info'
+    elif wanted.uid or wanted.groups or wanted.extra:
+        return
+    elif account:
+        yield 'serviceaccount'
+    else:
+        if _account(requester.name) and requester.extra.get(NODE_NAME) == (node,):
+            yield 'associated-node'
+        yield 'arbitrary-node'
+
+
+async def _constrained(authz: Union, mode: str, wanted: User, asked: Sequence[Attributes]) -> User:
+    requester, node = asked[0].user, _node(wanted.name)
+    if mode == 'associated-node':  # the answers must hold for the account on every node
+        requester, node = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))}), '*'
+    await _need(authz, [a._replace(user=requester, verb=f'{PLAIN}-on:{mode}:{a.verb}') for a in asked])
+    base = Attributes(requester, f'{PLAIN}:{mode}', GROUP, 'v1')
+    if node:
+        await _need(authz, [base._replace(resource='nodes', name=node)])
+        return User(wanted.name, (NODES_GROUP, AUTHENTICATED))
+    _check_parts(base, wanted)
+    questions = _identity(base, wanted)
+    for whole in (base._replace(resource='groups'), base._replace(resource='userextras', subresource='*')):
+        others = [q for q in questions if q.resource != whole.resource]
+        if len(questions) - len(others) >= MANY and (await authz.decide(whole._replace(name='*'))).verdict == 'allow':
+            questions = others
+    await _need(authz, questions)
+    return _with_groups(wanted)
+
+
+def _identity(base: Attributes, wanted: User) -> list[Attributes]:
+    """One question for each part of the identity."""
+    if account := _account(wanted.name):
+        found = [base._replace(resource='serviceaccounts', namespace=account[0], name=account[1])]
+    else:
+        found = [base._replace(resource='users', name=wanted.name)]
+    if wanted.uid:
+        found.append(base._replace(group=GROUP, resource='uids', name=wanted.uid))
+    found += [base._replace(resource='groups', name=group) for group in wanted.groups]
+    for key, values in wanted.extra.items():
+        found += [base._replace(group=GROUP, resource='userextras', subresource=key, name=value) for value in values]
+    return found
+
+
+def _check_parts(base: Attributes, wanted: User) -> None:
+    """Refuse the groups and extra fields that no constrained mode grants."""
+    for group, word in (('', 'empty string'), (MASTERS, MASTERS)):
+        if group in wanted.groups:
+            question = base._replace(resource='groups', name=group)
+            raise forbidden(question, f'impersonating the {word} group is not allowed')
+    for key, values in wanted.extra.items():
+        domain, _, path = key.partition('/')
+        what = 'an invalid key' if names.dns_subdomain(domain) or not path else ''
+        if what := what or ('the empty string value' if '' in values else ''):
+            raise forbidden(base._replace(resource='userextras'), f'impersonating {what} in extra is not allowed')
+
+
+async def _need(authz: Union, questions: Sequence[Attributes]) -> None:
+    for question in questions:
+        decision = await authz.decide(question)
+        if decision.verdict != 'allow':
+            raise forbidden(question, decision.reason)
+
+
+def _with_groups(wanted: User) -> User:
+    """The user with the groups that such a user always has."""
+    groups = wanted.groups
+    if not groups and (account := _account(wanted.name)):
+        groups = (ACCOUNTS, f'{ACCOUNTS}:{account[0]}')
+    if wanted.name == ANONYMOUS.name:
+        groups = tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
+    elif not {AUTHENTICATED, UNAUTHENTICATED} & set(groups):
+        groups = (*groups, AUTHENTICATED)
+    return replace(wanted, groups=groups)
+
+
+def _node(user: str) -> str:
+    name = user.removeprefix(NODE_USER)
+    return '' if name == user or names.dns_subdomain(name) else name
+
+
+def _account(user: str) -> tuple[str, str] | None:
+    """The namespace and name of a ServiceAccount's user."""
+    match user.split(':'):
+        case ['system', 'serviceaccount', space, name] if not names.dns_label(space) and not names.dns_subdomain(name):
+            return space, name
+    return None

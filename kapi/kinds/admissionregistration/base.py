@@ -1,0 +1,29 @@
+"""What all kinds of this group share: some names belong to the objects in files (`kapi/admission/manifests.py`).
+
+Source: pkg/apis/admissionregistration/validation/static_suffix.go.
+"""
+
+from __future__ import annotations
+
+from kapi.admission.matching import STATIC_SUFFIX
+from kapi.kinds.base import BuiltinStrategy
+from kapi.kinds.field import Field
+
+RESERVED = (
+    f'names ending with "{STATIC_SUFFIX}" are reserved for static manifest-based configurations '
+    'and cannot be managed via the API'
+)
+
+
+class ConfigurationStrategy(BuiltinStrategy):
+    unconditional_update = False
+
+    def check_create(self, obj: Field) -> None:
+        name = obj['metadata']['name']
+        if name.text.endswith(STATIC_SUFFIX) and self.gates.is_open('ManifestBasedAdmissionControlConfig'):
+            name.invalid(RESERVED)
+
+    def warn(self, obj: Field) -> None:
+        name = obj['metadata']['name']
+        if name.text.endswith(STATIC_SUFFIX) and self.gates.is_open('names of admission manifests get a warning'):
+            name.warn(RESERVED)

@@ -1,0 +1,31 @@
+"""Gives the loader of admission manifests the schemas, defaults and validation of the API."""
+
+from __future__ import annotations
+
+from kapi.admission.manifests import Manifests
+from kapi.admission.matching import CONFIGURATION_GROUP
+from kapi.config import ApiConfig
+from kapi.errors import BadRequest, InvalidObject
+from kapi.kinds.admissionregistration.base import RESERVED
+from kapi.registry.catalog import Catalog
+from kapi.server.schemas import Schemas
+from kcore.env import Env
+from kcore.meta.objects import Obj, name_of
+
+
+def load(config: ApiConfig, env: Env, catalog: Catalog, schemas: Schemas) -> Manifests | None:
+    """The manifests of `--admission-control-config-file`, if it is given. Raises BadSetting."""
+
+    def prepare(manifest: Obj) -> Obj:
+        kind = catalog.by_kind(CONFIGURATION_GROUP, 'v1', manifest['kind'])
+        if kind is None:
+            raise BadRequest(f'this cluster does not serve {manifest["kind"]}')
+        obj, _ = schemas.conform(kind.resource, manifest, 'Strict')
+        obj.setdefault('metadata', {})
+        kind.strategy.default(obj)
+        if errors := [error for error in kind.strategy.validate(obj, None) if not error.message.endswith(RESERVED)]:
+            raise InvalidObject(manifest['kind'], CONFIGURATION_GROUP, name_of(obj), errors)
+        return obj
+
+    file = config.admission_control_config_file
+    return None if file is None else Manifests(file, env, catalog.gates, prepare)
