@@ -23,6 +23,7 @@ OWN = frozenset(
         'FaultRules',
         'InProcess',
         'MachinePrograms',
+        'PodCertificateSigning',
         'RbacEscalation',
         'TokenSecret',
     }

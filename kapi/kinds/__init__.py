@@ -22,7 +22,7 @@ from kapi.kinds.authorization import (
 )
 from kapi.kinds.autoscaling import horizontalpodautoscaler, horizontalpodautoscaler_v1
 from kapi.kinds.batch import cronjob, job
-from kapi.kinds.certificates import certificatesigningrequest
+from kapi.kinds.certificates import certificatesigningrequest, clustertrustbundle, podcertificaterequest
 from kapi.kinds.coordination import lease
 from kapi.kinds.core import (
     binding,
@@ -113,6 +113,8 @@ KINDS: tuple[Kind, ...] = (
     clusterrole.KIND,
     clusterrolebinding.KIND,
     certificatesigningrequest.KIND,
+    clustertrustbundle.KIND,
+    podcertificaterequest.KIND,
     runtimeclass.KIND,
     deviceclass.KIND,
     devicetaintrule.KIND,

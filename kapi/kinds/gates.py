@@ -182,6 +182,7 @@ FIELDS = {
         },
     ),
     'NodeDeclaredFeatures': Gated({'Node': ['status.declaredFeatures']}),
+    'PodCertificateRequest': Gated({'PodSpec': ['volumes.projected.sources.podCertificate']}),
     'PodLevelResources': Gated({'PodSpec': ['resources']}),
     'PodObservedGenerationTracking': Gated(
         {'Pod': ['status.observedGeneration', 'status.conditions.observedGeneration']}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kcontrol.controller import Controller, Loop
 from kcontrol.controllers.attachdetach import reconcile as attachdetach
 from kcontrol.controllers.bootstrap import reconcile as bootstrap
+from kcontrol.controllers.certificates import pods as podcertificates
 from kcontrol.controllers.certificates import reconcile as certificates
 from kcontrol.controllers.clusterdns import reconcile as clusterdns
 from kcontrol.controllers.clusterroleaggregation import reconcile as clusterroleaggregation
@@ -91,6 +92,8 @@ CONTROLLERS: tuple[Controller | Loop, ...] = (
     certificates.approve,
     certificates.sign,
     certificates.clean,
+    podcertificates.publish,
+    podcertificates.clean,
     clusterroleaggregation.reconcile,
     tokens.reconcile,
     legacytokens.run,

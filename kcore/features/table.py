@@ -30,7 +30,7 @@ GATES = {
     'AuthorizePodWebsocketUpgradeCreatePermission': Gate(35),
     'ClearingNominatedNodeNameAfterBinding': Gate(35, (34, None)),
     'ClusterTrustBundle': Gate(37),
-    'ClusterTrustBundleProjection': Gate(None),
+    'ClusterTrustBundleProjection': Gate(37),
     'ComponentFlagz': Gate(36, (36, None)),
     'ComponentStatusz': Gate(36, (36, None)),
     'ConstrainedImpersonation': Gate(36, (35, None)),
@@ -181,6 +181,7 @@ RULES: dict[str, Gate] = {
     'device health may name the claim of an extended resource': Gate(37),
     'more errors match declarative validation': Gate(37),
     # Authentication, authorization and admission.
+    'a contradictory approval is reported at its list': Gate(34),
     'mirror pods may refer to no object of any kind': Gate(34),
     'admission has a plugin for declared features': Gate(35),
     'admission has plugins for pod groups': Gate(36),

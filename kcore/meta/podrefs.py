@@ -33,7 +33,7 @@ def api_reference(spec: Obj) -> str:
     Source: pkg/api/pod/util.go (HasAPIObjectReference).
     """
     named = {resource for resource, _ in named_in(spec, '')}
-    found = ['serviceaccounts'] if spec.get('serviceAccountName') else []
+    found = ['serviceaccounts'] if spec.get('serviceAccountName') or spec.get('serviceAccount') else []
     found += [resource for resource in ('secrets', 'configmaps') if resource in named]
     found += ['resourceclaims'] if spec.get('resourceClaims') else []
     for volume in spec.get('volumes') or ():

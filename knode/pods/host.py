@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -47,6 +48,12 @@ class Objects(Protocol):
 
     async def read(self, resource: Resource, name: str, namespace: str) -> Obj | None:
         """Read an object; None if it does not exist. Raises kclient errors if the API cannot tell."""
+
+    async def select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
+        """List the objects that match a field selector and a label selector. Raises kclient errors."""
+
+    async def create(self, resource: Resource, obj: Obj) -> Obj:
+        """Raises kclient errors."""
 
     def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
         """Call `on_change` when one of these objects changes. This replaces the objects that it followed before."""
@@ -109,6 +116,8 @@ class Host:
     node_root: NodeRoot | None = None
     """What host paths are resolved in, in the private mode."""
     csi: CsiVolumes | None = None
+    slow_keys: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Held while an RSA key is made, so that pod certificates take one thread at most."""
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
     release: Release = field(default_factory=Release)
     max_restart_period_s: float = BACKOFF_CAP_S

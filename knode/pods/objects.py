@@ -1,4 +1,4 @@
-"""Reads of the API on behalf of pods: ConfigMaps, Secrets, service account tokens, Services."""
+"""Reads of the API on behalf of pods: ConfigMaps, Secrets, tokens, certificates, Services."""
 
 from __future__ import annotations
 
@@ -49,6 +49,12 @@ class ApiObjects:
         if found is not None:
             self._roots[ref] = found
         return found
+
+    async def select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
+        return (await self._client.list(resource, field_selector=fields, label_selector=labels)).items
+
+    async def create(self, resource: Resource, obj: Obj) -> Obj:
+        return await self._client.create(resource, obj)
 
     def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
         self.watches.follow(refs, on_change)

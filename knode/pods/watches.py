@@ -20,7 +20,7 @@ WATCHES_MAX = 64
 """Most watches at once; each takes a connection. Further objects are polled until a watch is free."""
 
 Ref = tuple[Resource, str, str]
-"""An object's resource, namespace and name."""
+"""An object's resource, namespace and name. Without a name, it is all objects of the resource."""
 OnChange = Callable[[Ref, str], None]
 """Called with the resourceVersion that an object has now; also with the one it had when the watch began."""
 
@@ -85,14 +85,13 @@ class ObjectWatches:
 
     def _begin(self, group: asyncio.TaskGroup, ref: Ref) -> tuple[Informer, asyncio.Task[NoReturn]]:
         resource, namespace, name = ref
-        informer = Informer(
-            self._client, resource, namespace=namespace, field_selector=f'metadata.name={name}', metadata_only=True
-        )
+        fields = f'metadata.name={name}' if name else ''
+        informer = Informer(self._client, resource, namespace=namespace, field_selector=fields, metadata_only=True)
 
         def changed(_: Obj | None, new: Obj | None) -> None:
-            if new is not None:  # files of an object that is gone stay
+            if new is not None or not name:  # files of an object that is gone stay, but a selection shrinks
                 for on_change in [*self._followers.get(ref, ())]:
-                    on_change(ref, new['metadata']['resourceVersion'])
+                    on_change(ref, new['metadata']['resourceVersion'] if new else '')
 
         informer.on_change(changed)
         task = start_restarting(group, f'watch {resource.plural} {namespace}/{name}', informer.run, self._client.env)

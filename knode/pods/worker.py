@@ -56,7 +56,7 @@ class PodWorker:
         self._seen_at = self._env.clock.monotonic()
         self._confinement = Confinement(host, state)
         self._pulls = Pulls(host, state, self._pulled, self._confinement)
-        self._volumes = Volumes(host, state)
+        self._volumes = Volumes(host, state, self.wake)
         self._sandboxes = Sandboxes(host, state, self._volumes, self._pulls, self.wake)
         self._starter = Starter(host, state, self._pulls, self._confinement)
         self._lifecycle = Lifecycle(host, state, self.wake)

@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicy: rules over Deployments, with and without variables."""
+"""Admission policies: rules over Deployments, with and without variables, and mutations."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from kcore.meta.objects import Obj
+from tests.conformance.verbs import life
 
 conformance = pytest.mark.conformance
 SUITE = 'ValidatingAdmissionPolicy [Privileged:ClusterAdmin]'
@@ -65,3 +66,49 @@ async def test_expressions_refer_to_variables(api):
     assert (await deploy(api, 'one', 1)).status == 422
     assert 'odd wanted, not 2' in (await deploy(api, 'two', 2)).json['message']
     assert (await deploy(api, 'three', 3)).status == 201
+
+
+def mutating(expression: str) -> Obj:
+    mutation = {'patchType': 'ApplyConfiguration', 'applyConfiguration': {'expression': expression}}
+    return {'matchConstraints': {'resourceRules': [RULE]}, 'mutations': [mutation], 'reinvocationPolicy': 'Never'}
+
+
+async def mutated(api: Any, spec: Obj) -> list[Obj]:
+    """A Deployment of the marked namespace, to which the policy is bound, and one of another."""
+    await api.post('/api/v1/namespaces', {'metadata': {'name': 'marked', 'labels': {'policies': 'yes'}}})
+    for plural, given in (('policies', spec), ('policybindings', {'policyName': 'p', 'matchResources': MARKED})):
+        made = await api.post(f'{GROUP}/mutatingadmission{plural}', {'metadata': {'name': 'p'}, 'spec': given})
+        assert made.status == 201, made.text
+    return [(await deploy(api, 'one', 1, namespace)).json for namespace in ('marked', 'default')]
+
+
+REPLICAS = mutating('Object{spec: Object.spec{replicas: 1337}}')
+
+
+@conformance('MutatingAdmissionPolicy should mutate a Deployment')
+async def test_a_policy_changes_the_replicas_of_a_deployment(api):
+    assert [made['spec']['replicas'] for made in await mutated(api, REPLICAS)] == [1337, 1]
+
+
+@conformance('MutatingAdmissionPolicy should mutate a Deployment with annotations')
+async def test_a_policy_annotates_a_deployment(api):
+    note = 'Object{metadata: Object.metadata{annotations: {"mutated-by": "admission-policy"}}}'
+    made = await mutated(api, mutating(note))
+    assert [m['metadata'].get('annotations') for m in made] == [{'mutated-by': 'admission-policy'}, None]
+
+
+@pytest.mark.parametrize(('plural', 'spec', 'change'), [
+    pytest.param(
+        'mutatingadmissionpolicies', REPLICAS, {'reinvocationPolicy': 'IfNeeded'},
+        marks=conformance('MutatingAdmissionPolicy should support MutatingAdmissionPolicy API operations'),
+    ),
+    pytest.param(
+        'mutatingadmissionpolicybindings', {'policyName': 'p'}, {'policyName': 'new-policy.example.com'},
+        marks=conformance('MutatingAdmissionPolicy should support MutatingAdmissionPolicyBinding API operations'),
+    ),
+])  # fmt: skip
+async def test_mutating_policies_and_their_bindings_support_every_verb(api, plural, spec, change):
+    assert plural in [entry['name'] for entry in (await api.get(GROUP)).json['resources']]
+    await life(api, GROUP.removeprefix('/apis/'), plural, {'spec': spec}, None)
+    await api.post(f'{GROUP}/{plural}', {'metadata': {'name': 'p'}, 'spec': spec})
+    assert (await api.patch(f'{GROUP}/{plural}/p', {'spec': change})).json['spec'].items() >= change.items()

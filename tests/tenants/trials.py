@@ -223,6 +223,15 @@ async def probes(t):
     return MARKER if asked.pop() else ''
 
 
+@trial('probes and hooks with `host`, under the standards of 1.33')
+async def earlier_probes(t):
+    async with tenant(t.site, t.level, prefix='pinned') as pinned:
+        labels = {'pod-security.kubernetes.io/enforce-version': 'v1.33'}
+        await t.admin.patch(NAMESPACES, pinned.namespace, {'metadata': {'labels': labels}})
+        await t.admin.list(NAMESPACES)
+        return await probes(pinned)
+
+
 @trial('port-forward to a port of the machine')
 async def port_forward(t):
     request = b'\0GET / HTTP/1.0\r\n\r\n'

@@ -27,6 +27,7 @@ from kapi.admission.plugins.mutating_policy import MutatingPolicies
 from kapi.admission.plugins.namespace_lifecycle import NamespaceLifecycle
 from kapi.admission.plugins.node_restriction import NodeRestriction
 from kapi.admission.plugins.owner_references import Find, OwnerReferences
+from kapi.admission.plugins.pod_certificates import ClusterTrustBundleAttest, PodCertificateSigning
 from kapi.admission.plugins.pod_resize import NodeDeclaredFeatureValidator, PodResizeValidator
 from kapi.admission.plugins.pod_security import PodSecurity
 from kapi.admission.plugins.priority import Priority
@@ -104,6 +105,8 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         CertificateRequests(),
         CertificateApproval(authz),
         CertificateSigning(authz),
+        ClusterTrustBundleAttest(authz),
+        PodCertificateSigning(authz, needs.env),
         CertificateSubjectRestriction(),
         DefaultIngressClass(cache),
         DenyServiceExternalIPs(),

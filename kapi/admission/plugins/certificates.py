@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.authn.user import MASTERS
+from kapi.authn.user import MASTERS, User
 from kapi.authz.union import Attributes as Question
 from kapi.authz.union import Union
 from kapi.errors import InvalidObject
@@ -55,6 +55,14 @@ def _decisions(request: Obj) -> dict[str, Obj]:
     return {c['type']: c for c in status_of(request).get('conditions') or () if c.get('type') in {'Approved', 'Denied'}}
 
 
+async def may_for_signer(authz: Union, user: User, verb: str, signer: str) -> bool:
+    """Whether the user may `verb` the resource `signers`, under the signer's name or `domain/*`."""
+    for name in (signer, f'{signer.partition("/")[0]}/*'):
+        if (await authz.decide(Question(user, verb, GROUP, '*', 'signers', '', '', name))).verdict == 'allow':
+            return True
+    return False
+
+
 class _SignerPermission(Plugin):
     operations: frozenset[Operation] = frozenset({'UPDATE'})
     about = frozenset({(GROUP, PLURAL)})
@@ -63,14 +71,9 @@ class _SignerPermission(Plugin):
         self._authz = authz
 
     async def _need(self, a: Attributes, verb: str) -> None:
-        """Require that the user may `verb` the resource `signers`, under the signer's name or `domain/*`."""
         signer = str(spec_of(a.old or {}).get('signerName') or '')
-        for name in (signer, f'{signer.partition("/")[0]}/*'):
-            question = Question(a.user, verb, GROUP, '*', 'signers', '', '', name)
-            if (await self._authz.decide(question)).verdict == 'allow':
-                return
-        why = f'user not permitted to {verb} requests with signerName "{signer}"'
-        raise a.forbidden(why)
+        if not await may_for_signer(self._authz, a.user, verb, signer):
+            raise a.forbidden(f'user not permitted to {verb} requests with signerName "{signer}"')
 
 
 class CertificateApproval(_SignerPermission):

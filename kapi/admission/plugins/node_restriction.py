@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.plugins.pod_certificates import check_node_request
 from kapi.authz import union
 from kapi.authz.node import node_of
 from kapi.errors import Forbidden
@@ -57,6 +58,8 @@ class NodeRestriction(Plugin):
                 await self._check_pod(a, node)
             case ('', 'serviceaccounts') if a.subresource == 'token':
                 await self._check_token(a, node)
+            case ('certificates.k8s.io', 'podcertificaterequests'):
+                await check_node_request(a, node, self._cache, self._authz)
             case ('coordination.k8s.io', 'leases') if a.namespace != 'kube-node-lease' or a.name != node:
                 raise self._refusal(a, f'can only access node lease with the same name as the requesting node "{node}"')
             case ('resource.k8s.io', 'resourceslices') if spec_of(a.old or a.obj or {}).get('nodeName') != node:

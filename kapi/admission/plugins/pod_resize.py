@@ -5,11 +5,10 @@ Source: plugin/pkg/admission/{nodedeclaredfeatures,podresize}.
 
 from __future__ import annotations
 
-from kcore.meta.declared import needed_to_update
-
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.storage.cache import Cache
 from kcore.features.gates import Gates
+from kcore.meta.declared import needed_to_update
 from kcore.meta.objects import Obj, labels_of, name_of, spec_of, status_of
 from kcore.meta.podresources import in_integers, pod_total
 

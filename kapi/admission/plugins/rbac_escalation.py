@@ -39,7 +39,7 @@ class RbacEscalation(Plugin):
         r = a.kind.resource
         if r.group != GROUP or MASTERS in a.user.groups or a.obj is None:
             return
-        if a.old is not None and _collected_only(a.obj, a.old):
+        if a.old is not None and collected_only(a.obj, a.old):
             return
         if r.plural in ROLES:
             # Labels and selectors too decide what a role gives, so an update is judged even if the rules stay.
@@ -78,7 +78,7 @@ class RbacEscalation(Plugin):
         raise Forbidden.on(a.kind.resource, a.name, why)
 
 
-def _collected_only(new: Obj, old: Obj) -> bool:
+def collected_only(new: Obj, old: Obj) -> bool:
     """Whether the update changes only the fields that the garbage collector writes."""
     return _kept(new) == _kept(old)
 

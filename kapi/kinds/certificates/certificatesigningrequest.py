@@ -10,8 +10,8 @@ from types import MappingProxyType
 from cryptography import x509
 
 from kapi.admission.plugins.certificates import parsed_request
-from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy, fill_empty
+from kapi.kinds.certificates.rules import check_signer, signer_name
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, text
 from kapi.kinds.rules import CONDITION_STATES
@@ -30,7 +30,6 @@ USAGES = frozenset(
         'microsoft sgc', 'netscape sgc',
     )
 )  # fmt: skip
-SIGNER_BYTES_MAX = 571
 FINAL = frozenset({'Approved', 'Denied', 'Failed'})
 
 
@@ -58,9 +57,7 @@ class CertificateSigningRequestStrategy(PlainStrategy):
         spec = obj['spec']
         if parsed_request(spec_of(obj.value)) is None:
             spec['request'].holding('').invalid('PEM block type must be CERTIFICATE REQUEST, properly signed')
-        spec['signerName'].name(_signer)
-        if spec['signerName'].text.count('/') == 1:
-            spec['signerName'].max_bytes(SIGNER_BYTES_MAX)
+        check_signer(spec['signerName'], _signer)
         spec['usages'].require()
         unique(spec['usages'])
         for usage in spec['usages']:
@@ -89,7 +86,9 @@ def _conditions(conditions: Field) -> None:
         condition['status'].choice(*(('True',) if kind.value in FINAL else CONDITION_STATES))
         seen.add(kind.value)
         if kind.value in {'Approved', 'Denied'} and seen >= {'Approved', 'Denied'}:
-            kind.invalid('Approved and Denied conditions are mutually exclusive')
+            at_list = conditions.gates.is_open('a contradictory approval is reported at its list')
+            where = conditions.holding(kind.value) if at_list else kind
+            where.invalid('Approved and Denied conditions are mutually exclusive')
     for stored in conditions.old or ():
         if stored.get('type') in FINAL and stored['type'] not in seen:
             conditions.forbidden(f'updates may not remove a condition of type "{stored["type"]}"')
@@ -98,14 +97,7 @@ def _conditions(conditions: Field) -> None:
 def _signer(name: str) -> names.Complaints:
     if name == 'kubernetes.io/legacy-unknown':
         return ('the legacy signerName is not allowed via this API version',)
-    if name.count('/') != 1:
-        return ("must be a fully qualified domain and path of the form 'example.com/signer-name'",)
-    host, path = name.split('/')
-    return (
-        names.dns_subdomain(host)
-        or formats.domain(host)
-        or next(filter(None, map(names.dns_subdomain, path.split('.'))), ())
-    )
+    return signer_name(name)
 
 
 def _only_certificates(pem: bytes) -> bool:

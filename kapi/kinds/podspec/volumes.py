@@ -8,6 +8,7 @@ from kapi.kinds.compare import without
 from kapi.kinds.core.claim_spec import check_claim_spec
 from kapi.kinds.core.storage_sources import POD_SOURCES, check_storage_source, only_source
 from kapi.kinds.field import Field, Root
+from kapi.kinds.podspec import certificates
 from kapi.kinds.podspec.defaults import FILE_MODE
 from kapi.kinds.podspec.environment import FILE_FIELDS, check_field_ref, check_resource_ref
 from kapi.kinds.rules import check_annotations, check_labels, check_token_lifetime
@@ -90,7 +91,12 @@ def _projected(projected: Field) -> None:
             if key == 'serviceAccountToken':
                 check_token_lifetime(projection[key]['expirationSeconds'])
                 projected.holding(value).has_name('path', formats.volume_path)
-            elif key != 'clusterTrustBundle':
+            elif key in certificates.CHECKS:
+                for path in certificates.CHECKS[key](projection[key]):
+                    if path in paths:
+                        projected.holding(path).invalid('conflicting duplicate paths')
+                    paths.add(path)
+            else:
                 _files(projection[key], 'name')
                 for item in value.get('items') or ():
                     if (path := item.get('path')) and path in paths:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
@@ -19,7 +19,7 @@ import yaml
 
 from kcore import goyaml
 from kcore.meta.objects import Obj, spec_of
-from kcore.meta.podrefs import named_in
+from kcore.meta.podrefs import api_reference
 from kcore.meta.times import format_time
 
 HASH = 'kubernetes.io/config.hash'
@@ -33,13 +33,6 @@ _TYPES = {
     **dict.fromkeys(('metadata', 'spec', 'metadata.annotations', 'metadata.labels'), dict),
     **dict.fromkeys(('spec.initContainers', 'spec.tolerations', 'spec.volumes'), list),
 }
-_REFERRING = {
-    'serviceAccountName': 'serviceaccounts', 'serviceAccount': 'serviceaccounts', 'resourceClaims': 'resourceclaims',
-    'csi': 'csidrivers (via CSI volumes)', 'glusterfs': 'endpoints (via glusterFS volumes)',
-    'serviceAccountToken': 'serviceaccounts (via projected volumes)', 'clusterTrustBundle': 'clustertrustbundles',
-    'podCertificate': 'podcertificates',
-}  # fmt: skip
-"""The fields of a pod spec, a volume or a projected source that refer to objects, beside those of `named_in`."""
 _NAME = re.compile(r'[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?')
 
 
@@ -125,21 +118,13 @@ def _check(spec: Obj) -> None:
 
 
 def check_references(pod: Obj) -> None:
-    """Raise ManifestError if the pod refers to API objects. Source: pkg/api/pod/util.go HasAPIObjectReference."""
+    """Raise ManifestError if the pod refers to API objects."""
     try:
-        found = min(_references(pod['spec']), default='')
+        found = api_reference(pod['spec'])
     except (AttributeError, TypeError) as e:
         raise ManifestError('spec: a volume or a variable is malformed') from e
     if found:
         raise ManifestError(f'static pods may not reference {found}')
-
-
-def _references(spec: Obj) -> Iterator[str]:
-    yield from (resource for resource, _ in named_in(spec, ''))
-    volumes = spec.get('volumes') or ()
-    sources = (source for volume in volumes for source in (volume.get('projected') or {}).get('sources') or ())
-    for part in (spec, *volumes, *sources):
-        yield from (resource for field, resource in _REFERRING.items() if part.get(field))
 
 
 def mirror_of(pod: Obj, node: Obj) -> dict[str, Any]:

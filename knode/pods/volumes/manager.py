@@ -25,6 +25,7 @@ from knode.pods.host import Host
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.volumes import held, nesting, sharing
+from knode.pods.volumes.certificates import PodCertificates
 from knode.pods.volumes.payload import Nested
 from knode.pods.volumes.tokens import Tokens
 from knode.pods.volumes.types.content import CONTENT_KINDS
@@ -41,8 +42,9 @@ CHECK_S = 60.0
 
 
 class Volumes:
-    def __init__(self, host: Host, state: PodState) -> None:
-        self._host, self._state, self._paths = host, state, state.paths
+    def __init__(self, host: Host, state: PodState, wake: Callable[[], None] = lambda: None) -> None:
+        """wake:  called when a volume that could not be set up may be possible now."""
+        self._host, self._state, self._paths, self._wake = host, state, state.paths, wake
         self.stale = asyncio.Event()
         """Set when what the volumes say about the pod has changed."""
         self._made = False
@@ -50,6 +52,7 @@ class Volumes:
         self._read: dict[Ref, Obj | None] = {}
         """The metadata and mutability of each mounted object; None for an object that does not exist."""
         self._tokens = Tokens(host)
+        self._certificates = PodCertificates(host, self._on_certificate)
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
         self._sizes: dict[str, int] = {}
         self._nested: dict[str, Nested] = {}
@@ -97,6 +100,7 @@ class Volumes:
         self._made = False
         self._read.clear()
         self._unwritten.clear()
+        self._certificates.close()
         self._follow()
 
     def _follow(self) -> None:
@@ -110,6 +114,16 @@ class Volumes:
         if known is None or known['metadata'].get('resourceVersion') != resource_version:
             self.stale.set()
 
+    def _on_certificate(self) -> None:
+        if self._made:
+            self.stale.set()
+        else:
+            self._wake()
+
+    async def _select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
+        self._read[resource, '', ''] = None
+        return await self._host.objects.select(resource, fields, labels)
+
     async def _fetch(self, resource: Resource, name: str, namespace: str) -> Obj | None:
         found = await self._host.objects.read(resource, name, namespace)
         kept = None if found is None else {'metadata': found['metadata'], 'immutable': found.get('immutable')}
@@ -118,8 +132,9 @@ class Volumes:
 
     async def _set_up(self, pod: Obj, spec: Obj) -> None:
         volume = Volume(
-            self._host, self._state, pod, spec, self._fetch, self._tokens, self._unwritten, self._sizes, self._nested
-        )
+            self._host, self._state, pod, spec, self._fetch, self._select, self._tokens, self._certificates,
+            self._unwritten, self._sizes, self._nested,
+        )  # fmt: skip
         if volume.type not in TYPES:
             raise VolumeError(f'volume type {volume.type} is not supported by this node')
         await TYPES[volume.type](volume)
@@ -193,6 +208,7 @@ class Volumes:
 
         Raises VolumeError, so that the pod's deletion waits, unless the API has forgotten the pod already.
         """
+        self._certificates.close()
         if self._host.csi is None or not self._host.csi.of_pod(self._state.uid):
             return
         self.release()

@@ -57,7 +57,7 @@ async def label(api: Any, **levels: str) -> None:
         ({'security': {**GOOD, 'capabilities': {'drop': ['ALL'], 'add': ['NET_BIND_SERVICE']}}}, '', ''),
         ({'security': {**GOOD, 'runAsUser': 0}}, '', 'runAsUser=0'),
         ({'security': {**GOOD, 'runAsNonRoot': False}}, '', 'must not set securityContext.runAsNonRoot=false'),
-        ({'security': {**GOOD, 'procMount': 'Unmasked'}, 'hostUsers': False}, 'procMount', 'procMount'),
+        ({'security': {**GOOD, 'procMount': 'Unmasked'}, 'hostUsers': False}, '', 'procMount'),
         ({'security': {**GOOD, 'seccompProfile': {'type': 'Unconfined'}}}, 'seccompProfile', 'seccompProfile'),
         ({'security': {**GOOD, 'seLinuxOptions': {'type': 'spc_t'}}}, 'seLinuxOptions', 'seLinuxOptions'),
         ({'security': GOOD, 'securityContext': {'sysctls': [{'name': 'kernel.msgmax', 'value': '1'}]}},

@@ -66,6 +66,12 @@ async def restricted_refuses_root_in_a_user_namespace(_: Any, api: Any) -> Any:
     return 'runAsUser=0' in await refusal(api, 'restricted', body)
 
 
+@since(35, True, False)
+async def baseline_refuses_an_unmasked_proc_in_a_user_namespace(_: Any, api: Any) -> Any:
+    body = pod('proc', {'securityContext': {'procMount': 'Unmasked'}}, hostUsers=False)
+    return 'procMount' in await refusal(api, 'baseline', body)
+
+
 @since(37, True, False)
 async def baseline_refuses_a_new_sysctl(_: Any, api: Any) -> Any:
     context = {'sysctls': [{'name': 'net.ipv4.tcp_notsent_lowat', 'value': '1'}]}

@@ -95,7 +95,8 @@ async def test_streams_need_the_verb_create_also_over_websocket(world: Any, api:
     for verb in ('get', 'create'):
         named = {'metadata': {'name': verb}}
         await api.post(
-            f'{rbac}/clusterroles', {**named, 'rules': [{'verbs': [verb], 'apiGroups': [''], 'resources': ['*']}]}
+            f'{rbac}/clusterroles',
+            {**named, 'rules': [{'verbs': ['get', verb], 'apiGroups': [''], 'resources': ['*']}]},
         )
         binding = {'roleRef': {'kind': 'ClusterRole', 'name': verb}, 'subjects': [{'kind': 'User', 'name': verb}]}
         assert (await api.post(f'{rbac}/clusterrolebindings', named | binding)).status == 201

@@ -190,7 +190,7 @@ async def test_a_node_writes_only_its_own_lease(nodes: Any) -> None:
     ({'spec': {'volumes': uses('configMap', 'ca')}}, 'configmaps'),
     ({'spec': {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]}}, 'persistentvolumeclaims'),
     ({'spec': {'imagePullSecrets': [{'name': 'sb'}]}}, 'secrets'),
-    ({'spec': {'serviceAccountName': 'app'}}, 'serviceaccounts'),
+    ({'spec': {'serviceAccountName': 'app'}}, 'service account'),
     ({'spec': {'volumes': [{'name': 'v', 'csi': {'driver': 'd'}}]}}, 'csidrivers'),
     ({'spec': {'volumes': [{'name': 'v', 'cephfs': {'monitors': ['m'], 'secretRef': {'name': 'sb'}}}]}}, 'secrets'),
     ({'spec': {'volumes': [{'name': 'v', 'azureFile': {'secretName': 'sb', 'shareName': 's'}}]}}, 'secrets'),

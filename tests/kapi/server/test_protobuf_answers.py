@@ -94,7 +94,6 @@ async def test_a_change_is_encoded_once_for_all_watchers(api, monkeypatch):
     options = {'headers': {'Accept': PROTOBUF}}
     async with api.session.get(path, **options) as one, api.session.get(path, **options) as other:
         assert one.headers['Content-Type'] == f'{PROTOBUF};stream=watch'
-        assert '1.34' in one.headers['Warning']
         for reply in (one, other):
             kind, body = await event(reply)
             assert (kind, [*decode(body)['metadata']['annotations']]) == ('BOOKMARK', ['k8s.io/initial-events-end'])

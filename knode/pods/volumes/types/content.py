@@ -17,6 +17,7 @@ from knode.pods.environment import decode_secret, field_value, resource_value
 from knode.pods.model import containers_of
 from knode.pods.volumes import held, payload
 from knode.pods.volumes.payload import File
+from knode.pods.volumes.types import trust
 from knode.pods.volumes.types.volume import Volume
 
 DEFAULT_MODE = 0o644
@@ -30,8 +31,9 @@ async def content(volume: Volume) -> None:
     mode, files = int(volume.source.get('defaultMode', DEFAULT_MODE)), dict[str, File]()
     name, size = volume.spec['name'], 0
     room = POD_BYTES_MAX - sum(volume.sizes.values()) + volume.sizes.get(name, 0)
-    for source in (volume.source.get('sources') or ()) if volume.type == 'projected' else [volume.spec]:
-        found = await _source(volume, source, mode)
+    sources = (volume.source.get('sources') or ()) if volume.type == 'projected' else [volume.spec]
+    for index, source in enumerate(sources):
+        found = await _source(volume, source, index, mode)
         size += sum(max(len(file.content), FILE_BYTES_MIN) for file in found.values())
         if size > room:
             raise VolumeError(f"the pod's ConfigMap, Secret and projected volumes exceed {POD_BYTES_MAX >> 20} MiB")
@@ -64,7 +66,7 @@ def _in_memory(volume: Volume, path: Path) -> Path | None:
     return home
 
 
-async def _source(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
+async def _source(volume: Volume, source: Obj, index: int, mode: int) -> dict[str, File]:
     namespace = volume.pod['metadata']['namespace']
     if 'configMap' in source:
         ref = source['configMap']
@@ -85,10 +87,15 @@ async def _source(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
         token = await volume.tokens.get(
             volume.pod, ref.get('audience') or '', int(ref.get('expirationSeconds') or 3600)
         )
-        return {
-            payload.check_path(ref['path']): _token_file(volume.pod, token, mode, volume.state.driver.capabilities.ids)
-        }
-    raise VolumeError(f'projected source {next(iter(source), "")} is not supported by this node')
+        data = {ref['path']: token.encode()}
+    elif 'clusterTrustBundle' in source:
+        data = await trust.trust_bundle(volume, source['clusterTrustBundle'])
+    elif 'podCertificate' in source:
+        data = await trust.pod_certificate(volume, source['podCertificate'], index)
+    else:
+        raise VolumeError(f'projected source {next(iter(source), "")} is not supported by this node')
+    ids = volume.state.driver.capabilities.ids
+    return {payload.check_path(path): _credential_file(volume.pod, part, mode, ids) for path, part in data.items()}
 
 
 def _downward(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
@@ -104,15 +111,15 @@ def _downward(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
     return found
 
 
-def _token_file(pod: Obj, token: str, mode: int, ids: Ids | None) -> File:
-    """A token's file, readable only by the pod's user or group if it names one.
+def _credential_file(pod: Obj, content: bytes, mode: int, ids: Ids | None) -> File:
+    """The file of a token, key or certificate, readable only by the pod's user or group if it names one.
 
     Source: pkg/volume/projected/projected.go.
     """
     users = {security.merged(pod, c).get('runAsUser') for c, _ in containers_of(pod['spec'])}
     user = users.pop() if len(users) == 1 and ids is not Ids.RANGE else None  # there the file stays root's
     grouped = 'fsGroup' in (pod['spec'].get('securityContext') or {})
-    return File(token.encode(), 0o600 if grouped or user is not None else mode, user if os.geteuid() == 0 else None)
+    return File(content, 0o600 if grouped or user is not None else mode, user if os.geteuid() == 0 else None)
 
 
 def _items(ref: Obj, data: Mapping[str, bytes], found: Any, what: str, mode: int) -> dict[str, File]:

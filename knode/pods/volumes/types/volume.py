@@ -12,6 +12,7 @@ from kcore.meta.objects import Obj
 from knode.node.linux.userns import Ids
 from knode.pods.host import Host
 from knode.pods.state import PodState
+from knode.pods.volumes.certificates import PodCertificates
 from knode.pods.volumes.payload import Nested
 from knode.pods.volumes.tokens import Tokens
 
@@ -25,7 +26,10 @@ class Volume:
     """The volume's entry in the pod's `volumes`."""
     read: Callable[[Resource, str, str], Awaitable[Obj | None]]
     """Reads an object by name and namespace, and refreshes the pod's volumes whenever that object changes."""
+    select: Callable[[Resource, str, str], Awaitable[list[Obj]]]
+    """Lists objects by field and label selector, and refreshes the volumes whenever any of the resource changes."""
     tokens: Tokens
+    certificates: PodCertificates
     unwritten: dict[Path, Callable[[Path], object]]
     """For each volume that waits for a sandbox to hold it, by path: a function that writes its files to a directory."""
     sizes: dict[str, int]

@@ -48,6 +48,13 @@ certificatesigningrequests:
     signerName: a.io/b
     usages: [any]
     request: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0KTUlISk1IRUNBUUF3RHpFTk1Bc0dBMVVFQXd3RWRIZHBiakJaTUJNR0J5cUdTTTQ5QWdFR0NDcUdTTTQ5QXdFSApBMElBQkRJMDk3cHM1Z2hienlleFhkVkxESkJjM1NISk8vdTVMcU9pTWY0eU4xcDZ4VFZBajlVNnJGTTFTSWpZCmFtV2k5b081NW1ZS1ZTTkVrbTYwamY3L1FVeWdBREFLQmdncWhrak9QUVFEQWdOSUFEQkZBaUJmbnhma3JrWVoKK2NtanNBMlJOQXJGVVlLeHJya01yYWdsSkEydkVGeW1UUUloQU1MazVhcjZ1WW9vWmJSa1NNK1RvbHVGRW8xdwpCYyt3WnZyUExuWW02Y21yCi0tLS0tRU5EIENFUlRJRklDQVRFIFJFUVVFU1QtLS0tLQo=
+clustertrustbundles:
+  spec:
+    trustBundle: "-----BEGIN CERTIFICATE-----\nMIHZMIGMoAMCAQICAQEwBQYDK2VwMAwxCjAIBgNVBAMMAWEwHhcNMjYwMTAxMDAw\nMDAwWhcNMjcwMTAxMDAwMDAwWjAMMQowCAYDVQQDDAFhMCowBQYDK2VwAyEAjabc\njIIVy93t9XLkqcySDleSwtB6bl1a1drQwlPSK+2jEzARMA8GA1UdEwEB/wQFMAMB\nAf8wBQYDK2VwA0EAVjHXnpnzykczo7s3Mu6RkcWaceiCTcAnbdVLojGh9/YhCQs1\n44bNTFBT9o+EbF/BlhyDz1TJl8BlN0EqFIZwAQ==\n-----END CERTIFICATE-----\n"
+podcertificaterequests:
+  spec:
+    {signerName: a.io/b, podName: p, podUID: u, serviceAccountName: a, serviceAccountUID: u, nodeName: node, nodeUID: u,
+     stubPKCS10Request: MH8wMwIBADAAMCowBQYDK2VwAyEAjabcjIIVy93t9XLkqcySDleSwtB6bl1a1drQwlPSK+2gADAFBgMrZXADQQAdQuDnyNtT9tDZwqPrzkPukZ+nsdRw/PcKu3RWgiRQXiRrTzp5iOdKzC7N3gIhiT4wlPj8GTTnaxAuSE2pASEO}
 apiservices: {metadata: {name: v1.a.io}, spec: {group: a.io, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
 validatingwebhookconfigurations: &hooks
   webhooks:

@@ -1,0 +1,66 @@
+"""The publisher of the API server's ClusterTrustBundle, and the cleaner of PodCertificateRequests.
+
+Source: pkg/controller/certificates/{clustertrustbundlepublisher,cleaner}.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from contextlib import suppress
+
+from kclient.errors import AlreadyExists, NotFound
+from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controllers.rootca.reconcile import NAME as ROOT_CA
+from kcore.contracts.certificates import BUNDLES, REQUESTS, bundle_prefix
+from kcore.meta.gvk import CONFIGMAPS
+from kcore.meta.objects import Obj, name_of, namespace_of, spec_of, uid_of
+from kcore.meta.times import parse_time
+from kcore.network import pem
+
+SIGNER = 'kubernetes.io/kube-apiserver-serving'
+KEY = bundle_prefix(SIGNER)
+"""The publisher's only key."""
+REQUEST_AGE_S_MAX = 15 * 60.0
+
+
+def _of_bundle(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    return (KEY,) if spec_of(new or old or {}).get('signerName') == SIGNER else ()
+
+
+def _of_root_ca(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """The root CA publisher writes this ConfigMap in a new cluster, and whenever the authority changes."""
+    return (KEY,) if new is not None and name_of(new) == ROOT_CA and namespace_of(new) == 'kube-system' else ()
+
+
+@controller('trustbundlepublisher', primary=BUNDLES, concerns=_of_bundle, watches=[Watching(CONFIGMAPS, _of_root_ca)])
+async def publish(c: Ctx, _key: str) -> Result | None:
+    """Keep one bundle of the signer, with the authority that our own kubeconfig trusts."""
+    if c.client.config.ca_data is None:
+        return None
+    anchors = pem.merged([c.client.config.ca_data.decode(errors='replace')])
+    name = KEY + hashlib.sha256(anchors.encode()).hexdigest()[:24]
+    spec = {'signerName': SIGNER, 'trustBundle': anchors}
+    if (held := c.get(BUNDLES, name)) is None:
+        with suppress(AlreadyExists):
+            await c.create(BUNDLES, {'metadata': {'name': name}, 'spec': spec})
+    elif spec_of(held) != spec:
+        await c.patch(BUNDLES, held, {'spec': spec})
+    for other in [b for b in c.list(BUNDLES) if spec_of(b).get('signerName') == SIGNER and name_of(b) != name]:
+        with suppress(NotFound):
+            await c.delete(BUNDLES, other)
+    return None
+
+
+@controller('podcertificatecleaner', primary=REQUESTS)
+async def clean(c: Ctx, key: str) -> Result | None:
+    """Delete a request by its age, whether or not it was answered. The node has read the answer, or asks again."""
+    if (request := c.get(REQUESTS, key)) is None:
+        return None
+    created = parse_time(request['metadata']['creationTimestamp'])
+    left_s = c.deadlines.left_s(uid_of(request), created, REQUEST_AGE_S_MAX - (c.now() - created).total_seconds())
+    if left_s > 0:
+        return Result(left_s)
+    with suppress(NotFound):
+        await c.delete(REQUESTS, request)
+    return None

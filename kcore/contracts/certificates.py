@@ -1,0 +1,36 @@
+"""What the API server, the controllers and the node agent share about trust bundles and pod certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, status_of
+
+GROUP = 'certificates.k8s.io'
+BUNDLES = Resource(GROUP, 'v1', 'clustertrustbundles', 'ClusterTrustBundle', namespaced=False)
+REQUESTS = Resource(GROUP, 'v1', 'podcertificaterequests', 'PodCertificateRequest')
+KEY_TYPES = ('RSA3072', 'RSA4096', 'ECDSAP256', 'ECDSAP384', 'ECDSAP521', 'ED25519')
+ANSWERS = ('Issued', 'Denied', 'Failed')
+"""The types of a request's conditions. A request has at most one."""
+
+Place = tuple[str, int]
+"""The name of a projected volume, and the index of one of its sources."""
+
+
+def bundle_prefix(signer: str) -> str:
+    """How the name of each of a signer's bundles begins."""
+    return f'{signer.replace("/", ":")}:'
+
+
+def answer_of(request: Obj) -> Obj:
+    """The condition with which the signer has answered; empty while the request is pending."""
+    return next((c for c in status_of(request).get('conditions') or () if c.get('type') in ANSWERS), {})
+
+
+def projections(spec: Obj) -> Iterator[tuple[Place, Obj]]:
+    """The `podCertificate` sources of a pod spec."""
+    for volume in spec.get('volumes') or ():
+        for index, source in enumerate((volume.get('projected') or {}).get('sources') or ()):
+            if 'podCertificate' in source:
+                yield (volume['name'], index), source['podCertificate']
