@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
+from itertools import chain
 from typing import Literal, NamedTuple
 
+from kapi.admission.plugins.pod_security import enforced_violations
+from kapi.admission.podsecurity.templates import TEMPLATES, template_of
+from kapi.kinds.podspec.annotated import MIRROR
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.release.clients import DeprecatedUses
@@ -13,7 +17,9 @@ from kapi.storage.cache import Cache
 from kapi.storage.codec import decode
 from kcore.env import Disk
 from kcore.features.gates import Gates
-from kcore.meta.objects import Obj, controller_of, key_of
+from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, labels_of, namespace_of
+from kcore.meta.podrefs import api_reference
 
 Verdict = Literal['refused', 'deprecated', 'warning']
 OBJECTS_PER_TURN = 20
@@ -43,7 +49,7 @@ async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: D
         for number, entry in enumerate([*cache.resource(key_prefix(kind.resource)).entries.values()], 1):
             obj = decode(entry.value, entry.rv)
             if obj.get('apiVersion') == kind.resource.api_version and not _is_stamped(obj):
-                lazy = _verdicts(obj, kind, later)
+                lazy = chain(_verdicts(obj, kind, later), _of_pods(obj, kind, target, cache))
                 for verdict, message in (
                     await disk.offload(list, lazy) if kind.strategy.is_slow_to_validate(obj) else lazy
                 ):
@@ -79,9 +85,26 @@ def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]
         yield from _lost_streams(obj, now.gates, then.gates)
 
 
+def _of_pods(obj: Obj, kind: Kind, target: Gates, cache: Cache) -> Iterator[tuple[Verdict, str]]:
+    """What admission and the nodes would newly refuse of a pod or a template."""
+    r, now = kind.resource, kind.strategy.gates
+    if r != PODS and (r.group, r.plural) not in TEMPLATES:
+        return
+    pod = obj if r == PODS else template_of(obj)
+    if namespace := cache.peek(f'/registry/namespaces/{namespace_of(obj)}'):
+        before, after = (enforced_violations(labels_of(namespace.obj), pod, gates) for gates in (now, target))
+        yield from (('refused', f'violates {text}') for text in after if text not in before)
+    is_static = r == PODS and MIRROR in annotations_of(obj)
+    if is_static and _opens('PreventStaticPodAPIReferences', now, target) and (what := api_reference(pod['spec'])):
+        yield 'refused', f'its node will stop this static pod, because it refers to {what}'
+
+
+def _opens(gate: str, now: Gates, then: Gates) -> bool:
+    return then.is_open(gate) and not now.is_open(gate)
+
+
 def _lost_streams(role: Obj, now: Gates, then: Gates) -> Iterator[tuple[Verdict, str]]:
-    gate = 'AuthorizePodWebsocketUpgradeCreatePermission'
-    for name in _STREAMS if then.is_open(gate) and not now.is_open(gate) else ():
+    for name in _STREAMS if _opens('AuthorizePodWebsocketUpgradeCreatePermission', now, then) else ():
         rules = [rule for rule in role.get('rules') or () if name in rule.get('resources', ())]
         verbs = {verb for rule in rules for verb in rule['verbs']}
         if 'get' in verbs and verbs.isdisjoint({'create', '*'}):

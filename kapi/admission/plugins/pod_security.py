@@ -75,6 +75,13 @@ class PodSecurity(Plugin):
         return (entry.obj['metadata'].get('labels') or {}) if entry is not None else {}
 
 
+def enforced_violations(labels: Obj, template: Obj, gates: Gates) -> list[str]:
+    """Why a namespace with these labels refuses a pod, or the pods of a template, in the release of `gates`."""
+    (level, version), latest = _policy(labels, 'enforce'), (1, gates.minor)
+    found = violations(level, version_of(version, latest) or latest, template.get('metadata') or {}, spec_of(template))
+    return [f'PodSecurity "{level}:{version}": {violation}' for violation in found]
+
+
 def _policy(labels: Obj, mode: str) -> tuple[Level, str]:
     """The level and version of a mode. Without a level of its own, `warn` follows `enforce`."""
     level, version = labels.get(f'{PREFIX}{mode}'), labels.get(f'{PREFIX}{mode}-version')

@@ -7,6 +7,7 @@ from kcore.features.choice import CHECK_PATH, PATH
 from kcore.meta.gvk import PODS
 
 DEFAULT = '/api/v1/namespaces/default'
+SECURITY = 'pod-security.kubernetes.io'
 ROLES = '/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles'
 
 
@@ -44,6 +45,28 @@ async def test_the_check_names_the_objects_and_clients_that_a_later_release_obje
         }
         assert found['user ada'][2].endswith('EndpointSlice (2 requests)')
         assert (await api.get(PATH)).json['release'] == '1.33'
+
+
+async def test_the_check_names_the_pods_that_admission_or_their_node_would_refuse(serve):
+    async with serve(kubernetes_version='1.33') as world:
+        api = await world.user('admin', 'system:masters')
+        probed = {
+            'containers': [{'name': 'c', 'image': 'i', 'livenessProbe': {'tcpSocket': {'host': 'db', 'port': 1}}}]
+        }
+        for name, version in (('latest', 'latest'), ('pinned', 'v1.33')):
+            labels = {f'{SECURITY}/enforce': 'baseline', f'{SECURITY}/enforce-version': version}
+            await api.post('/api/v1/namespaces', {'metadata': {'name': name, 'labels': labels}})
+            template = {'metadata': {'name': 't'}, 'template': {'spec': probed}}
+            assert (await api.post(f'/api/v1/namespaces/{name}/podtemplates', template)).status == 201
+        mirror = {
+            'metadata': {'name': 'static', 'annotations': {'kubernetes.io/config.mirror': 'x'}},
+            'spec': probed | {'nodeName': 'n', 'volumes': [{'name': 'v', 'configMap': {'name': 'c'}}]},
+        }
+        assert (await api.post(f'{DEFAULT}/pods', mirror)).status == 201
+        found = await findings(api, '1.34')
+        assert found.keys() == {'PodTemplate latest/t', 'Pod default/static'}
+        assert found['PodTemplate latest/t'][2].startswith('violates PodSecurity "baseline:latest"')
+        assert 'will stop this static pod' in found['Pod default/static'][2]
 
 
 def test_clients_cannot_make_the_list_of_uses_grow_without_bound():

@@ -16,7 +16,7 @@ from kclient.following import following
 from kclient.informer import Informer
 from kclient.kubeconfig import ClientConfig
 from kcore import tasks
-from kcore.features.choice import INHERITED, PATH, Choice, Wish, load, wish_file
+from kcore.features.choice import CHECK_PATH, INHERITED, PATH, Choice, Wish, load, wish_file
 from kcore.features.gates import DEFAULT, gates_of
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.statefile import write_state
@@ -45,8 +45,10 @@ async def test_an_empty_store_gets_the_newest_release_and_an_older_store_stays_a
 
 
 async def test_a_server_without_flags_serves_what_an_earlier_one_was_told(start):
-    chosen = await start(kubernetes_version='1.34', feature_gates='EnvFiles=true', runtime_config='batch/v1=false')
-    assert await start() == chosen == Choice('1.34', ('EnvFiles=true',), ('batch/v1=false',))
+    chosen = await start(
+        kubernetes_version='1.34', feature_gates='ContainerRestartRules=true', runtime_config='batch/v1=false'
+    )
+    assert await start() == chosen == Choice('1.34', ('ContainerRestartRules=true',), ('batch/v1=false',))
     assert await start(kubernetes_version='1.36', feature_gates='') == Choice('1.36', (), ('batch/v1=false',))
     with pytest.raises(tasks.BadSetting, match='cannot move down'):
         await start(kubernetes_version='1.34')
@@ -115,6 +117,8 @@ async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tm
             made = await client.create(CONFIGMAPS, {'metadata': {'name': 'kept', 'namespace': 'default'}})
             await until(lambda: terms)
             assert await put(guest, {'release': '1.35'}) == 403
+            async with await guest.request('POST', CHECK_PATH, body={}) as response:
+                assert response.status == 403
             assert [await put(client, {'release': release}) for release in (1.35, '1.99', '1.35')] == [400, 400, 200]
             await until(lambda: terms == [gates_of('1.33'), gates_of('1.35')])
             assert await client.get(CONFIGMAPS, 'kept', 'default') == made
