@@ -15,7 +15,7 @@ from kcore.meta.objects import Obj
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """One resource in its group's preferred version."""
+    """One resource, in the most preferred version of its group that has it."""
 
     resource: Resource
     verbs: frozenset[str]
@@ -43,18 +43,19 @@ class Discovery:
 
 async def discover(client: Client) -> Discovery:
     """Ask for all groups. Raises ApiError only when the list of groups itself cannot be had."""
-    served: list[Served] = []
+    served: dict[str, Served] = {}
     failed: dict[str, str] = {}
     for version in (Version('', 'v1', True), *versions(await _get(client, '/apis', AGGREGATED))):
-        if version.preferred and version.stale:
+        if version.stale:
             failed[version.api_version] = f'stale GroupVersion discovery: {version.api_version}'
-        elif version.preferred:
+        else:
             try:
                 known = resources(version, await _get(client, version.path)) if version.known is None else version.known
-                served += (Served(k.resource, frozenset(k.verbs)) for k in known)
+                for one in known:
+                    served.setdefault(one.resource.qualified, Served(one.resource, frozenset(one.verbs)))
             except ApiError as e:  # an aggregated server that is down must not hide the others
                 failed[version.api_version] = str(e)
-    return Discovery(tuple(served), failed)
+    return Discovery(tuple(served.values()), failed)
 
 
 async def _get(client: Client, path: str, accept: str = 'application/json') -> Obj:

@@ -7,7 +7,7 @@ import asyncio
 import orjson
 
 from kcontrol.controllers.storagemigration import reconcile
-from kcore.meta.gvk import CRDS, STORAGEVERSIONMIGRATIONS, Resource
+from kcore.meta.gvk import CRDS, NAMESPACES, STORAGEVERSIONMIGRATIONS, Resource
 from kcore.meta.objects import get_condition
 
 SITES = Resource('example.com', 'v1', 'sites', 'Site')
@@ -90,3 +90,20 @@ async def test_a_migration_outlasts_a_busy_server_but_fails_for_a_refusal_or_an_
     assert (await outcome(admin, 'unknowns')).keys() == {'Running'}
     await asyncio.sleep(40)
     assert await outcome(admin, 'unknowns') == {'Failed': 'resource does not exist in discovery'}
+
+
+async def test_a_kind_that_its_groups_preferred_version_lacks_is_migrated_and_leaves_with_its_namespace(plane, admin):
+    await sites_of_v1(admin)
+    drafts = Resource(SITES.group, 'v1alpha1', 'drafts', 'Draft')
+    version = {'name': drafts.version, 'served': True, 'storage': True, 'schema': SCHEMA}
+    spec = {'group': drafts.group, 'scope': 'Namespaced', 'names': {'kind': 'Draft', 'plural': 'drafts'}}
+    await admin.create(CRDS, {'metadata': {'name': drafts.qualified}, 'spec': spec | {'versions': [version]}})
+    await admin.create(NAMESPACES, {'metadata': {'name': 'doomed'}})
+    await plane.controllers('storageversionmigrator', 'namespace')
+    await asyncio.sleep(1)
+    await admin.create(drafts, {'metadata': {'name': 'a', 'namespace': 'doomed'}})
+    await migrate(admin, 'drafts', group=drafts.group, resource='drafts')
+    await admin.delete(NAMESPACES, 'doomed')
+    await asyncio.sleep(3)
+    assert await outcome(admin, 'drafts') == {'Succeeded': ''}
+    assert (await admin.list(drafts)).items == []

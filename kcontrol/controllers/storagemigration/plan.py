@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import NamedTuple
 
-from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_condition, name_of, status_of
 from kcore.meta.times import format_time
 
@@ -45,16 +44,6 @@ def whose_turn(migrations: Iterable[Obj]) -> Obj | None:
 
 def _place(migration: Obj) -> tuple[bool, str, str]:
     return not condition_is(migration, RUNNING), migration['metadata']['creationTimestamp'], name_of(migration)
-
-
-def custom_resource(crd: Obj) -> Resource | None:
-    """The resource of a CRD in a served version, if possible the stored one, which needs no conversion."""
-    spec = crd['spec']
-    served = sorted((v for v in spec['versions'] if v.get('served')), key=lambda v: not v.get('storage'))
-    if not served or not condition_is(crd, 'Established'):
-        return None
-    names = spec['names']
-    return Resource(spec['group'], served[0]['name'], names['plural'], names['kind'], spec['scope'] == 'Namespaced')
 
 
 def with_condition(obj: Obj, said: Said, now: datetime) -> Obj:

@@ -19,7 +19,6 @@ from kcontrol.controllers.storagemigration.plan import (
     SUCCEEDED,
     Said,
     crd_afterwards,
-    custom_resource,
     has_ended,
     resource_name,
     whose_turn,
@@ -126,8 +125,6 @@ async def _list(c: Ctx, migration: Obj) -> Result:
 
 async def _resource_of(c: Ctx, migration: Obj) -> Resource | None:
     """The migrated resource; None while it is not served. Raises Impossible."""
-    if crd := await _crd_of(c, migration):
-        return custom_resource(crd)
     for served in (await discover(c.client)).served:
         if (r := served.resource).qualified == resource_name(migration):
             if served.verbs.issuperset(VERBS):
