@@ -181,7 +181,7 @@ def served_only(declared: Iterable[Controller | Loop], found: Discovery) -> list
     for one in declared:
         missing = [r for r in one.resources if not r.optional and not found.serves(r)]
         if missing:
-            log.warning('controller left out', controller=one.name, missing=str(missing[0]))
+            log.info('controller left out', controller=one.name, missing=str(missing[0]))
         else:
             kept.append(one)
     return kept

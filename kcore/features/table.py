@@ -88,6 +88,7 @@ GATES = {
     'MutablePodResourcesForSuspendedJobs': Gate(36, (35, None)),
     'MutableSchedulingDirectivesForSuspendedJobs': Gate(36, (35, None)),
     'MutatingAdmissionPolicy': Gate(36, (33, 35)),
+    'NodeControllerLeaseCircuitBreaker': Gate(37, (37, None)),
     'NodeDeclaredFeatures': Gate(36, (35, 36)),
     'NominatedNodeNameForExpectation': Gate(35, (34, None)),
     'PersistentVolumeClaimUnusedSinceTime': Gate(37, (36, None)),

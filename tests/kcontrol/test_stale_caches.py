@@ -1,8 +1,13 @@
 """Controllers whose caches lag behind their own writes."""
 
+import asyncio
+
 import pytest
 
+from kcore.meta.gvk import NODES
+from kcore.meta.objects import condition_is
 from kctl.testing import Cluster
+from tests.support.plane import Nodes, run_virtually
 
 
 @pytest.mark.kubeling
@@ -27,3 +32,16 @@ async def test_no_pod_is_listed_twice_while_the_cache_lacks_a_patched_slice():
         assert await listed() == ['p3000']
         await cluster.clock.advance('5m')
         assert await listed() == ['p3000', 'p3001']
+
+
+@pytest.mark.parametrize(('release', 'ready'), [('1.36', 'Unknown'), ('1.37', 'True')])
+def test_a_node_does_not_count_as_silent_while_only_the_cache_lacks_its_heartbeats(release, ready):
+    async def scenario(plane):
+        await Nodes(plane).start('a')
+        await plane.controllers('nodelifecycle')
+        await asyncio.sleep(1)
+        plane.cluster.faults.add(watch='delay', delay=300, resource='leases')
+        await asyncio.sleep(90)
+        assert condition_is(await plane.admin.get(NODES, 'a'), 'Ready', ready)
+
+    run_virtually(scenario, kubernetes=release)

@@ -206,11 +206,23 @@ async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
         heart.since -= silent_before_s(lease, c.now(), min(election_s, c.config.node_monitor_grace_period_s / 2))
     if not silent(node, heart, now, c.config.node_monitor_grace_period_s, c.config.node_startup_grace_period_s):
         return node
+    asks_first = readiness(node) != 'Unknown' and c.gates.is_open('NodeControllerLeaseCircuitBreaker')
+    if asks_first and await _has_newer_lease(c, node, lease):
+        return node
     status = {**status_of(node), 'conditions': unknown_conditions(node, c.now())}
     if not await c.patch_status(NODES, node, status):
         return node
     log.warning('node fell silent', node=name_of(node))
     return await c.client.get(NODES, name_of(node))
+
+
+async def _has_newer_lease(c: Ctx, node: Obj, cached: Obj | None) -> bool:
+    """Whether the node only seems silent, because the cache of leases is behind the server."""
+    try:
+        stored = await c.client.get(LEASES, name_of(node), LEASE_NAMESPACE)
+    except NotFound:
+        return False
+    return cached is None or bool(stored['metadata']['resourceVersion'] != cached['metadata']['resourceVersion'])
 
 
 async def _judge(c: Ctx, monitor: Monitor, node: Obj, now: float) -> None:
