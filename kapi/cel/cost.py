@@ -180,7 +180,8 @@ class _Estimate:
         condition, step, result = self._within(names, node.parts[2:])
         cost = _total((over, start, result), _times(over.size.max, _total((condition, step))))
         if node.e.word == 'sortBy':  # it binds its list to a name, and reads that twice
-            return _Value(_add(cost, _BASE['list'] + 2, _new_list('sort', node.overloads, over.size, ())[0]), node.type)
+            sorting, size = _new_list('sort', node.overloads, over.size, ())
+            return _Value(_add(cost, _BASE['list'] + 2, sorting), node.type, size)
         if start.type.name in _BASE:
             return _Value(cost, node.type, over.size, elements=step.elements)
         return _Value(cost, node.type, ONE)

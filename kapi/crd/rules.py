@@ -14,8 +14,7 @@ import orjson
 
 from kapi.cel.schemas import to_cel
 from kapi.crd.paths import BadPath, follow
-from kapi.crd.values import MISSING, NO_FIELD, paired, step, unchanged
-from kapi.registry.broken import shown
+from kapi.crd.values import MISSING, NO_FIELD, paired, printed, step, unchanged
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import Props
 from kcore.cel.engine import Budget, OverBudget
@@ -189,7 +188,7 @@ class Evaluation:
         """What an error says of the value that broke a rule, with its colon."""
         if not self._gates.is_open('errors of CEL rules show the value'):
             return f': "{kind}"'
-        return '' if kind in {'array', 'object'} else f': {shown(value)}'
+        return '' if kind in {'array', 'object'} else f': {printed(value)}'
 
     def _message(self, rule: Rule, names: dict[str, Any]) -> str:
         """The message of a failed rule.

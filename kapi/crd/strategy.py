@@ -12,7 +12,7 @@ import orjson
 
 from kapi.crd.embedded import check_embedded
 from kapi.crd.rules import Evaluation, RuleNode
-from kapi.crd.values import MISSING, NO_FIELD, Values
+from kapi.crd.values import MISSING, NO_FIELD, Values, printed_null
 from kapi.errors import Forbidden
 from kapi.registry.broken import complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
@@ -34,10 +34,10 @@ _BLOCKING = frozenset(
 )
 """The reasons of schema errors that prevent the evaluation of rules, because rules rely on a valid object."""
 _GO_TYPES = {str: 'string', int: 'int64', float: 'float64', bool: 'bool'}
-_NOT_CHECKED = invalid(
-    NO_FIELD, 'null',
-    'some validation rules were not checked because the object was invalid; correct the existing errors to complete validation',  # noqa: E501
-)  # fmt: skip
+_NOT_CHECKED = (
+    'some validation rules were not checked because the object was invalid; '
+    'correct the existing errors to complete validation'
+)
 
 
 class CustomStrategy(Strategy):
@@ -115,7 +115,7 @@ class CustomStrategy(Strategy):
         if self._rules is None:
             return
         if not new['metadata'].get('name') or any(error.cause in _BLOCKING for error in broken):
-            yield _NOT_CHECKED
+            yield Invalid(NO_FIELD, f'Invalid value: {printed_null(self.gates)}: {_NOT_CHECKED}')
             return
         evaluation = Evaluation(self.gates, ratchet=True, sound=old is not MISSING and _digest(old) in self._sound)
         yield from (found := evaluation.run(self._rules, new, old))

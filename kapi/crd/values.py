@@ -149,8 +149,13 @@ def _is_whole(number: float) -> bool:
     return abs(number) <= _EXACT_MAX and math.isclose(number, round(number), rel_tol=1e-9)
 
 
-def _shown(value: Any) -> str:
-    return go_text(value) if isinstance(value, float) else '"null"' if value is None else shown(value)
+def printed(value: Any) -> str:
+    """A value as Go prints it in an error."""
+    return go_text(value) if isinstance(value, float) else shown(value)
+
+
+def printed_null(gates: Gates) -> str:
+    return 'null' if gates.is_open('errors of custom resources print null without quotes') else '"null"'
 
 
 class Judge:
@@ -182,7 +187,8 @@ class Judge:
                 found += self._list(props, value, old, at)
         if props.get('enum') and not any(_is_choice(value, choice) for choice in props['enum']):
             choices = ', '.join(shown(e if isinstance(e, str) else shown(e)) for e in props['enum'])
-            why = f'Unsupported value: {_shown(value)}: supported values: {choices}'
+            given = printed_null(self._gates) if value is None else printed(value)
+            why = f'Unsupported value: {given}: supported values: {choices}'
             found.append(Invalid(self._field(at), why, 'FieldValueNotSupported'))
         if isinstance(value, dict):
             found += self._object(props, value, old, at)
@@ -192,7 +198,7 @@ class Judge:
         return '.'.join(filter(None, (self._base, at.removeprefix('.')))) or NO_FIELD
 
     def _wrong(self, at: str, value: Any, detail: str, cause: Cause = 'FieldValueInvalid') -> Invalid:
-        return Invalid(self._field(at), f'Invalid value: {_shown(value)}: {at} in body {detail}', cause)
+        return Invalid(self._field(at), f'Invalid value: {printed(value)}: {at} in body {detail}', cause)
 
     def _mistyped(self, at: str, wanted: str, given: str) -> Invalid:
         return self._wrong(at, given, f'must be of type {wanted}: {shown(given)}', 'FieldValueTypeInvalid')
@@ -233,17 +239,17 @@ class Judge:
                 yield Invalid(self._field(''), f'Invalid value: "": {why}')
         step, low, high = (type(value)(props[w]) if w in props else None for w in ('multipleOf', 'minimum', 'maximum'))
         if step is not None and step <= 0:
-            why = f'factor MultipleOf declared for {at} must be positive: {_shown(step)}'
-            yield Invalid(self._field(at), f'Invalid value: {_shown(step)}: {why}')
+            why = f'factor MultipleOf declared for {at} must be positive: {printed(step)}'
+            yield Invalid(self._field(at), f'Invalid value: {printed(step)}: {why}')
         elif step is not None and (value % step if isinstance(value, int) else not _is_whole(value / step)):
-            yield self._wrong(at, value, f'should be a multiple of {_shown(step)}')
+            yield self._wrong(at, value, f'should be a multiple of {printed(step)}')
         for limit, sign, word, side in (
             (low, 1, 'exclusiveMinimum', 'greater'),
             (high, -1, 'exclusiveMaximum', 'less'),
         ):
             if limit is not None and (sign * value < sign * limit or (value == limit and props.get(word))):
                 equal_too = '' if props.get(word) else ' or equal to'
-                yield self._wrong(at, value, f'should be {side} than{equal_too} {_shown(limit)}')
+                yield self._wrong(at, value, f'should be {side} than{equal_too} {printed(limit)}')
 
     def _list(self, props: Props, value: list[Any], old: Any, at: str) -> Iterator[Invalid]:
         if isinstance(props.get('items'), dict):
@@ -356,7 +362,7 @@ def _repeated(root: Props, obj: Any) -> Iterator[Invalid]:
             continue
         if props[LIST_TYPE] == 'map' and (odd := [i for i, v in enumerate(value) if not isinstance(v, dict | None)]):
             why = 'must be an object for an array of list-type map'
-            yield Invalid(f'{at}[{odd[0]}]', f'Invalid value: {_shown(value[odd[0]])}: {why}')
+            yield Invalid(f'{at}[{odd[0]}]', f'Invalid value: {printed(value[odd[0]])}: {why}')
             continue
         seen = Counter[bytes]()
         for i, key in enumerate(map(partial(_key, props), value)):

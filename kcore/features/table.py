@@ -193,6 +193,7 @@ RULES: dict[str, Gate] = {
     # Custom resources and CEL.
     'CEL has list extensions': Gate(34),
     'creates under a terminating CRD are forbidden': Gate(34),
+    'errors of custom resources print null without quotes': Gate(34),
     'new CEL expressions may use semver': Gate(34),
     'unknown formats in CRDs get a warning': Gate(34),
     'CRDs have formats for names': Gate(35),

@@ -37,6 +37,9 @@ def errors(minor: int, schema: Obj, value: Any, old: Obj | None = None) -> list[
 @pytest.mark.parametrize(('minor', 'schema', 'value', 'before', 'after'), [
     (34, INNER, {'kind': 'A'}, ['spec.apiVersion: Required value: must not be empty'],
      ['spec.apiVersion: Required value']),
+    (34, {'type': 'string', 'nullable': True, 'enum': ['a']}, None,
+     ['spec: Unsupported value: "null": supported values: "a"'],
+     ['spec: Unsupported value: null: supported values: "a"']),
     (35, SHORT, 'a.b', [], ['spec: Invalid value: "a.b": spec in body must be of type k8s-short-name: "a.b"']),
     (35, LONG, 'A', [], ['spec: Invalid value: "A": spec in body must be of type k8s-long-name: "A"']),
     (35, LONG, f'{"a" * 64}.b', [], []),
@@ -89,7 +92,7 @@ def test_the_cost_of_a_rule_assumes_short_names_from_1_37() -> None:
 
 @pytest.mark.parametrize(('rule', 'cost'), [
     ('self.reverse()', 22), ('self.slice(2, 5)', 15), ('lists.range(4)', 15), ('self.distinct()', 212),
-    ('self.sort()', 222), ('self.sortBy(s, s)', 375),
+    ('self.sort()', 222), ('self.sortBy(s, s)', 375), ('self.sortBy(s, s).all(s, true)', 676),
 ])  # fmt: skip
 def test_list_extensions_cost_what_cel_go_estimates(rule: str, cost: int) -> None:
     assert estimate(rule, decl_of({'type': 'array', 'maxItems': 10, 'items': STR})) == cost
