@@ -1,8 +1,7 @@
 """The holder's program, run by path with `python -I -S`.
 
 Arguments are `network=NAME ids=IDS`, or `Spaces.arguments` with the namespaces that its agent still has.
-Descriptor 0 is the agent's connection. The holder listens at an abstract Unix socket, which only one process can have:
-where there is another holder, this one says so and exits.
+Descriptor 0 is the agent's connection. Descriptor 1 is the abstract Unix socket at which the holder listens.
 """
 
 from __future__ import annotations
@@ -31,27 +30,18 @@ from knode.network.netns.spaces import (  # noqa: E402
 from knode.node.linux import userns  # noqa: E402 — the path above has to come first
 from knode.node.linux.host import close_all_but  # noqa: E402
 
-BACKLOG = 64
-
 
 def main() -> None:
     if os.fork():
         os._exit(0)  # the agent waits for its child, and for nothing else
     given = dict(argument.split('=', 1) for argument in sys.argv[1:])
     close_all_but(int(given.get('user', 0)), int(given.get('router', 0)))
-    agent = socket.socket(fileno=os.dup(0))
+    agent, listener = (socket.socket(fileno=os.dup(number)) for number in (0, 1))
     null = os.open(os.devnull, os.O_RDWR)
     for number in (0, 1):
         os.dup2(null, number)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # pods need it as long as they live
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    try:
-        listener.bind(wire.address(given['network'], os.getuid()))
-        listener.listen(BACKLOG)
-    except OSError:
-        wire.send(agent, {'taken': True})
-        return
     machine = this_machine()  # before this process moves into the router
     try:
         holder = Holder(given['network'], machine, listener, *_namespaces(given))

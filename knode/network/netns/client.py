@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import socket
 import sys
@@ -23,7 +24,10 @@ log = structlog.get_logger('knode.netns')
 
 PROGRAM = Path(__file__).parent / '__main__.py'
 ATTEMPTS = 5
-"""Attempts to reach a holder. Another agent's holder may start first, or exit, during an attempt."""
+"""Attempts to reach a holder. Another agent's holder may exit during an attempt."""
+RETRY_S = 0.2
+"""The pause when the holder's address is taken and does not listen yet."""
+BACKLOG = 64
 ANSWER_S = 10.0
 """A holder that is silent this long counts as gone."""
 Answer = tuple[dict[str, Any], list[int]]
@@ -135,19 +139,20 @@ class HolderClient:
 
     async def _connect(self) -> Connection:
         for _ in range(ATTEMPTS):
-            sock = self._dial()
-            connection = Connection(sock or await self._start(), self._lost)
+            started = await self._start()
+            if (sock := started or self._dial()) is None:
+                await asyncio.sleep(RETRY_S)
+                continue
+            connection = Connection(sock, self._lost)
             try:
-                answer, found = await (connection.ask(None) if sock is None else _introduce(connection))
+                _, found = await (connection.ask(None) if started else _introduce(connection))
             except HolderGone:  # it ended just now
                 continue
             except BaseException:
                 connection.close()
                 raise
-            if 'taken' not in answer:
-                self._take(found)
-                return connection
-            connection.close()  # another agent was faster
+            self._take(found)
+            return connection
         raise NetworkError('no holder of pod networks can be reached')
 
     def _dial(self) -> socket.socket | None:
@@ -165,8 +170,23 @@ class HolderClient:
             raise
         return sock
 
-    async def _start(self) -> socket.socket:
-        """Start a holder and return the first connection to it. It is not our child, because it outlives agents."""
+    async def _start(self) -> socket.socket | None:
+        """Start a holder and return the first connection to it; None if there is one already.
+
+        Only one process can have its address, so agents that start together start one holder.
+        """
+        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
+            try:
+                listener.bind(wire.address(self._name, os.getuid()))
+            except OSError as e:
+                if e.errno != errno.EADDRINUSE:
+                    raise
+                return None
+            listener.listen(BACKLOG)
+            return await self._spawn(listener)
+
+    async def _spawn(self, listener: socket.socket) -> socket.socket:
+        """The holder is not our child, because it outlives agents."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         kept = self.spaces
         arguments = kept.arguments(self._name) if kept else [f'network={self._name}']
@@ -174,7 +194,8 @@ class HolderClient:
             with theirs:
                 process = await self._env.processes.spawn(
                     [sys.executable, '-I', '-S', str(PROGRAM), *arguments, f'ids={self._ids}'],
-                    stdin=theirs.fileno(), env={'PATH': os.environ.get('PATH', os.defpath)},  # for `newuidmap`
+                    stdin=theirs.fileno(), stdout=listener.fileno(),
+                    env={'PATH': os.environ.get('PATH', os.defpath)},  # for `newuidmap`
                     new_session=True, pass_fds=kept.descriptors if kept else (),
                 )  # fmt: skip
             await process.wait()

@@ -106,6 +106,18 @@ async def test_connections_between_pods_survive_holder_and_agents_together(pod: 
     after.close()
 
 
+async def test_agents_that_start_together_start_only_one_holder(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    env, started = Env.real(), []
+    spawn = env.processes.spawn
+    monkeypatch.setattr(env.processes, 'spawn', lambda argv, **more: started.append(argv) or spawn(argv, **more))
+    agents = [PodNetworks(env, name, IDS) for _ in range(3)]
+    await asyncio.gather(*(agent.prepare() for agent in agents))
+    routers = {agent._spaces().router_id for agent in agents}
+    for agent in agents:
+        agent.close()
+    assert (len(started), len(routers)) == (1, 1)
+
+
 async def test_agents_share_one_holder_that_ends_with_the_last_pod(networks: PodNetworks, pod: Make, name: str) -> None:
     other = PodNetworks(Env.real(), name, IDS)
     await other.prepare()
