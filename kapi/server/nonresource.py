@@ -11,11 +11,13 @@ from aiohttp import web
 from kapi.errors import MethodNotAllowed, NotAcceptable, UnknownPath
 from kapi.flow import dump
 from kapi.registry.options import text
-from kapi.server import members, openapiv2, openid, zpages
+from kapi.server import members, openapiv2, openid
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
 from kapi.server.negotiation import JSON, PLAIN, negotiate
+from kapi.server.zpages import zpage
+from kcore.features import zpages
 from kcore.features.gates import HEADER, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
@@ -38,7 +40,7 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
         checks = ctx.server.ready_checks if path.startswith('/readyz') else ctx.server.live_checks
         return await health(path, ctx.info.query, checks)
     if path in zpages.paths(ctx.server.gates):
-        return zpages.page(ctx, path)
+        return zpage(ctx, path)
     if path.startswith(dump.PREFIX):
         return _dump(ctx, path.removeprefix(dump.PREFIX))
     if path in {members.PATH, members.WATCH_PATH}:

@@ -226,7 +226,9 @@ class Agent:
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict
         )
         stats = StatsHandlers(config, env, workers, collector, host)
-        self._server = NodeServer(config, env, workers, stats, Access(config, env, client), node=host.node_network)
+        self._server = NodeServer(
+            config, env, workers, stats, Access(config, env, client), node=host.node_network, release=client.release
+        )
 
     async def serve(self, ready: Callable[[], None]) -> None:
         try:

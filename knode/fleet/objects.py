@@ -6,8 +6,8 @@ from datetime import datetime
 
 from kcore.contracts import localvolumes
 from kcore.contracts.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
+from kcore.features.declared import WEBSOCKETS
 from kcore.features.gates import Gates
-from kcore.meta.declared import WEBSOCKETS
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 from knode.fleet.config import FleetConfig
 from knode.node.status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine

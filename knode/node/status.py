@@ -8,8 +8,8 @@ from datetime import datetime
 from typing import Any
 
 from kcore import __version__
+from kcore.features.declared import declared
 from kcore.features.gates import Gates
-from kcore.meta.declared import declared
 from kcore.meta.times import format_time
 
 RUNTIME_VERSION = f'process://{__version__}'

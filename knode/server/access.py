@@ -35,7 +35,7 @@ ANSWERS_MAX = 1024
 SUBRESOURCES: Mapping[str, tuple[str, ...]] = {
     'stats': ('stats',), 'metrics': ('metrics',), 'logs': ('log',), 'checkpoint': ('checkpoint',),
     'pods': ('pods', 'proxy'), 'runningpods': ('pods', 'proxy'), 'configz': ('configz', 'proxy'),
-    'healthz': ('healthz', 'proxy'),
+    'healthz': ('healthz', 'proxy'), 'flagz': ('configz', 'proxy'), 'statusz': ('statusz',),
 }  # fmt: skip
 """The node subresources that authorize a path, by its first segment. Any one suffices; other paths need `proxy`."""
 

@@ -18,8 +18,10 @@ import structlog
 from aiohttp import web
 from multidict import CIMultiDict
 
+from kclient.release import Release
 from kcore.contracts.components import Runs
 from kcore.env import Env
+from kcore.features import zpages
 from kcore.meta.times import parse_time
 from kcore.network.serving import serving
 from kcore.network.tls import Identity
@@ -51,6 +53,8 @@ SHUTDOWN_S = 0.1
 """How long open requests may delay the end of the agent. Streams never end by themselves."""
 HEAD_LINE_BYTES_MAX = 1 << 20
 """Limit of a header, and of the request line, which holds an exec's command. Source: the kubelet's MaxHeaderBytes."""
+URL_SETTINGS = frozenset({'registry_mirrors', 'log_forward_elasticsearch', 'log_forward_loki'})
+"""`/flagz` leaves these out, because a URL may hold a token."""
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -58,9 +62,9 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 class NodeServer:
     def __init__(
         self, config: NodeConfig, env: Env, workers: Workers, stats: StatsHandlers, access: Access,
-        *, node: NodeNetwork | None = None,
+        *, node: NodeNetwork | None = None, release: Release | None = None,
     ) -> None:  # fmt: skip
-        self._node = node
+        self._node, self._release, self._started = node, release or Release(), env.clock.wall()
         self._config, self._env, self._workers, self._stats, self._access = config, env, workers, stats, access
         self._traffic = Traffic(env.clock, stats.registry)
         self._servers = contextlib.AsyncExitStack()
@@ -88,6 +92,8 @@ class NodeServer:
         app.router.add_get('/containerLogs/{namespace}/{pod}/{container}', self._logs)
         app.router.add_get('/sockets/{namespace}/{pod}', self._sockets)
         app.router.add_get('/configz', self._stats.configz)
+        for path in zpages.GATES:
+            app.router.add_get(path, self._zpage)
         app.router.add_get('/runningpods/', self._running_pods)
         app.router.add_get('/runningpods', self._running_pods)
         app.router.add_post('/checkpoint/{namespace}/{pod}/{container}', self._checkpoint)
@@ -137,6 +143,16 @@ class NodeServer:
 
     async def _healthz(self, request: web.Request) -> web.Response:
         return web.Response(text='ok')
+
+    async def _zpage(self, request: web.Request) -> web.Response:
+        gates = self._release.gates
+        if request.path not in zpages.paths(gates):
+            raise NotFoundError('404 page not found\n')
+        if request.path == '/flagz':
+            page = zpages.flagz(self._config.model_dump(mode='json', include={*NodeConfig.model_fields} - URL_SETTINGS))
+        else:
+            page = zpages.statusz(gates, self._started, self._env.clock.wall(), ('/configz', '/healthz', '/metrics'))
+        return web.Response(text=page.text('kubelet'))
 
     async def _pods(self, request: web.Request) -> web.Response:
         return _pod_list([{**s.pod, 'status': s.status} for s in self._workers.states()])

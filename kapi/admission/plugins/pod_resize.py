@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.storage.cache import Cache
+from kcore.features.declared import needed_to_update
 from kcore.features.gates import Gates
-from kcore.meta.declared import needed_to_update
 from kcore.meta.objects import Obj, labels_of, name_of, spec_of, status_of
 from kcore.meta.podresources import in_integers, pod_total
 

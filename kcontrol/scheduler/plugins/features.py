@@ -6,7 +6,7 @@ from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import Filter, Happening, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
-from kcore.meta.declared import needed
+from kcore.features.declared import needed
 
 REJECTED = Rejection(("node(s) didn't match Pod's required features",), helpless=True)
 

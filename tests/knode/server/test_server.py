@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
+from kcore.features.gates import DEFAULT
 from knode.node.config import NodeConfig
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.probe_metrics import ProbeMetrics
@@ -19,7 +20,7 @@ from tests.support.ports import free_ports
 
 OPEN = ('/healthz', '/healthz/ping', '/pods', '/stats/summary', '/stats/summary?only_cpu_and_memory=true', '/metrics',
         '/metrics/resource', '/metrics/cadvisor', '/metrics/probes')  # fmt: skip
-GUARDED = ('/configz', '/runningpods/', '/containerLogs/default/p/c', '/logs/')
+GUARDED = ('/configz', '/runningpods/', '/containerLogs/default/p/c', '/logs/', '/statusz', '/flagz')
 
 
 @pytest.fixture
@@ -40,7 +41,8 @@ async def doors(env, make_pod, make_record, make_state, tmp_path):
     collector = Collector(config, env, workers.states)
     await collector.sample()
     stats = StatsHandlers(
-        config, env, workers, collector, SimpleNamespace(metrics=KubeletMetrics(), probe_metrics=ProbeMetrics())
+        config, env, workers, collector,
+        SimpleNamespace(metrics=KubeletMetrics(), probe_metrics=ProbeMetrics(), gates=DEFAULT),
     )  # fmt: skip
     server = NodeServer(config, env, workers, stats, Access(config, env, SimpleNamespace()))  # type: ignore[arg-type]
     await server.start()
@@ -59,6 +61,12 @@ async def test_each_listener_serves_only_its_own_routes(doors):
             found.append({path for path, code in codes.items() if code == 200})
             assert set(codes.values()) <= {200, 404}
     assert found == [{*OPEN, *GUARDED}, {'/healthz', '/healthz/ping'}, set(OPEN)]
+
+
+async def test_the_agent_shows_its_flags_without_those_that_are_urls(doors):
+    async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/flagz') as answer:
+        text = await answer.text()
+    assert ('\nname=n\n' in text, 'log-forward-loki' in text) == (True, False)
 
 
 async def test_requests_are_counted_by_their_route(doors):
