@@ -257,6 +257,9 @@ _COMPONENTS = {
     'persistentvolumeclaimbinder': 'persistentvolume-controller',
     'persistentvolumeexpander': 'volume_expand',
     'ephemeralvolume': 'ephemeral_volume',
+    'resourceclaim': 'resource_claim',
+    'devicetainteviction': 'device-taint-eviction-controller',
+    'devicetaintrule': 'device-taint-eviction-controller',
 }
 
 

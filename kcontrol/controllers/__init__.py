@@ -12,6 +12,8 @@ from kcontrol.controllers.clusterroleaggregation import reconcile as clusterrole
 from kcontrol.controllers.cronjob import reconcile as cronjob
 from kcontrol.controllers.daemonset import reconcile as daemonset
 from kcontrol.controllers.deployment import reconcile as deployment
+from kcontrol.controllers.deviceclass import reconcile as deviceclass
+from kcontrol.controllers.devicetaint import reconcile as devicetaint
 from kcontrol.controllers.disruption import reconcile as disruption
 from kcontrol.controllers.endpoints import reconcile as endpoints
 from kcontrol.controllers.endpointslice import reconcile as endpointslice
@@ -35,6 +37,7 @@ from kcontrol.controllers.podgc import reconcile as podgc
 from kcontrol.controllers.policystatus import reconcile as policystatus
 from kcontrol.controllers.replicaset import reconcile as replicaset
 from kcontrol.controllers.replicationcontroller import reconcile as replicationcontroller
+from kcontrol.controllers.resourceclaim import reconcile as resourceclaim
 from kcontrol.controllers.resourcequota import reconcile as resourcequota
 from kcontrol.controllers.rootca import reconcile as rootca
 from kcontrol.controllers.serviceaccount import reconcile as serviceaccount
@@ -89,6 +92,11 @@ CONTROLLERS: tuple[Controller | Loop, ...] = (
     volumeprotection.protect_classes,
     ephemeralvolume.reconcile,
     attachdetach.reconcile,
+    resourceclaim.provide,
+    resourceclaim.release,
+    devicetaint.follow_slices,
+    devicetaint.follow_rules,
+    deviceclass.reconcile,
     certificates.approve,
     certificates.sign,
     certificates.clean,

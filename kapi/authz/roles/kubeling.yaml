@@ -46,7 +46,7 @@ kubeling:gatewayclass-controller:
   subjects: ['User/system:kube-controller-manager']
   rules:
     - {verbs: [patch], apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses/status]}
-# The admission plugin NodeRestriction limits these writes to simulated nodes, their leases and their pods.
+# The admission plugin NodeRestriction limits these writes to simulated nodes, their leases, pods and slices.
 kubeling:node-simulator:
   subjects: ['User/kubeling:node-simulator']
   rules:
@@ -54,3 +54,10 @@ kubeling:node-simulator:
     - {verbs: [delete, list, watch], apiGroups: [''], resources: [pods]}
     - {verbs: [patch], apiGroups: [''], resources: [nodes/status, pods/status]}
     - {verbs: [create, list, patch], apiGroups: [coordination.k8s.io], resources: [leases]}
+    - {verbs: [create, delete, list, update, watch], apiGroups: [resource.k8s.io], resources: [resourceslices],
+       if: DynamicResourceAllocation}
+kubeling:deviceclass-controller:
+  if: DynamicResourceAllocation
+  subjects: ['User/system:kube-controller-manager']
+  rules:
+    - {verbs: [create], apiGroups: [resource.k8s.io], resources: [deviceclasses]}

@@ -50,7 +50,8 @@ async def test_the_default_objects_equal_upstreams_rule_by_rule(serve: Any, reco
             named = {'apiVersion': resource.api_version, 'kind': resource.kind}
             items = (await api.get(resource.path())).json['items']
             served |= {(resource.kind, key_of(o)): comparable(named | o) for o in items}
-    assert served.keys() == upstream.keys() | ADDED
+    with_devices = {(kind, 'kubeling:deviceclass-controller') for kind in ('ClusterRole', 'ClusterRoleBinding')}
+    assert served.keys() == upstream.keys() | ADDED | (set() if recorded.name.startswith('1.33') else with_devices)
     for key, obj in upstream.items():
         assert served[key] == obj
 

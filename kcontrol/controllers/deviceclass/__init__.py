@@ -1,0 +1,1 @@
+"""The DeviceClasses of the devices that nodes declare."""

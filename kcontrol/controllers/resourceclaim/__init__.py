@@ -1,0 +1,1 @@
+"""ResourceClaims: made from templates for pods, and released when their pods end."""
