@@ -170,7 +170,7 @@ def _simulated(layout: Layout, wish: Wish) -> Iterator[Path]:
     if layout.is_private:
         api['service_cidr'], settings['manager'] = layout.service_range, {'cluster_cidr': layout.pod_range}
     shape: dict[str, Any] = {'nodes': layout.nodes, 'stores': layout.stores, 'kubernetes': wish.release or ''}
-    with Cluster(time='real', settings=settings, **shape) as running:
+    with Cluster(time='real', settings=settings, devices=layout.devices, **shape) as running:
         yield running.kubeconfig
 
 

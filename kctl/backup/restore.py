@@ -35,8 +35,8 @@ from kstore.ops import backup
 
 SCHEDULE = [f.name for f in fields(Layout) if f.name.startswith('backup_')]
 """The backup settings, which are not restored: a rehearsal must not run the original's command that copies backups."""
-SHARED = ('published', 'mounts')
-"""The ports and paths of the machine, which are not restored either: the original may still use them."""
+SHARED = ('published', 'mounts', 'devices')
+"""The ports, paths and devices of the machine, which are not restored either: the original may still use them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +86,8 @@ async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: 
     if saved.backup_schedule and not layout.backup_schedule:
         done.notes.append('The original made scheduled backups. Give this cluster its own --backup-schedule.')
     lost = [*(f'--publish {p}' for p in saved.published), *(f'--mount {m}' for m in saved.mounts)]
-    if lost and not (layout.published or layout.mounts):
+    lost += (f'--devices {entry}' for entry in saved.devices)
+    if lost and not (layout.published or layout.mounts or layout.devices):
         done.notes.append(f'The original had {" ".join(lost)}. Give these options again if you need them.')
     if roster is not None and (others := sorted(roster.servers.keys() - relocation.nodes)):
         done.notes.append(f'Once it runs, `kctl machines remove NAME --force` frees the pods of {", ".join(others)}.')

@@ -126,6 +126,10 @@ def _programs_flag(layout: Layout) -> dict[str, str]:
     return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
 
 
+def _devices_flag(layout: Layout) -> dict[str, str]:
+    return {'devices': ','.join(layout.devices)} if layout.devices else {}
+
+
 def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
     host, port = layout.address('api', n)
     private = layout.is_private and host == LOCALHOST
@@ -151,6 +155,7 @@ def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
         'nodes': str(lay.simulated_nodes),
         'number': str(n),
         **({'taint': ''} if lay.nodes else {}),
+        **_devices_flag(lay),
     }
 
 
@@ -401,6 +406,7 @@ class Plan:
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
             **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
             **network.node_flags(lay),
+            **_devices_flag(lay),
             **_programs_flag(lay),
             'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),

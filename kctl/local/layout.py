@@ -119,6 +119,8 @@ class Layout:
     published: tuple[str, ...] = ()
     mounts: tuple[str, ...] = ()
     component_pods: bool = False
+    devices: tuple[str, ...] = ()
+    """The devices of the nodes: `NAME=COUNT`, or absolute paths of files."""
 
     has_peers: ClassVar[bool] = False
     """Whether the cluster may have other machines. They share its roster, its ports and its keys."""

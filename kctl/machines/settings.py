@@ -45,6 +45,7 @@ class Options:
     taints: tuple[str, ...] | None = None
     disable_agent: bool | None = None
     component_pods: bool | None = None
+    devices: tuple[str, ...] | None = None
     machine_programs: str | None = None
     image_sources: str | None = None
     registry_mirrors: tuple[str, ...] | None = None

@@ -58,6 +58,7 @@ class Cluster(Access):
         settings: Mapping[str, Mapping[str, Any]] | None = None, snapshot: Snapshot | None = None,
         patch_time: bool = False, allow_unmatched: Sequence[str] = (),
         pod_network: Literal['loopback', 'private'] = 'loopback', kubernetes: str = '',
+        devices: str | Sequence[str | Mapping[str, Any]] = (),
     ) -> None:  # fmt: skip
         """
         time:       virtual by default, but real with process pods or under `asyncio.run`.
@@ -69,10 +70,11 @@ class Cluster(Access):
         allow_unmatched:  see the method of this name.
         pod_network:  `private` gives pods and Services private addresses, and each node of process pods a network.
         kubernetes: the release to serve, such as `'1.35'`; by default the newest. With a snapshot it is an upgrade.
+        devices:    the devices of each node for ResourceClaims, such as `'gpu=2'`.
         """
         shape = Shape(
             nodes, stores, time, pods, controllers, start, skip_idle, settings or {}, patch_time, pod_network,
-            kubernetes,
+            kubernetes, devices,
         )  # fmt: skip
         if snapshot is not None and shape != Shape(kubernetes=kubernetes):
             raise UsageError('a snapshot brings its own options; it takes only seed, allow_unmatched and kubernetes')

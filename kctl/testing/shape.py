@@ -25,6 +25,7 @@ class Shape:
     patch_time: bool = False
     pod_network: Literal['loopback', 'private'] = 'loopback'
     kubernetes: str = ''
+    devices: str | Sequence[str | Mapping[str, Any]] = ()
 
     def __post_init__(self) -> None:
         problems = {

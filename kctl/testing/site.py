@@ -102,7 +102,7 @@ class Site:
         return self._config(ControlConfig, 'manager-1', controllers=tuple(self._shape.controllers))
 
     def node_config(self, name: str) -> NodeConfig:
-        return self._config(NodeConfig, name)
+        return self._config(NodeConfig, name, **({'devices': self._shape.devices} if self._shape.devices else {}))
 
     def simulated_shape(self) -> Shape:
         """The shape of a copy with simulated pods. It keeps the address ranges, which stored objects refer to."""

@@ -22,7 +22,7 @@ from kctl.errors import CliError
 from kctl.local import network
 from kctl.local.images import image_options, node_flags, parse_sources
 from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout
-from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
+from kctl.verbs.lib.clusters import AGENT_DATA, DEVICES, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand, secret_from
 from kctl.verbs.lib.suggestions import Commands
 
@@ -60,6 +60,7 @@ TOKEN_FILE = click.option(
 )
 @click.option('--labels', default='', help='Further node labels, a=b,c=d.')
 @NODE_TAINT
+@DEVICES
 @click.option(
     '--cluster-dns', default='', help='Address of the Service kube-system/kube-dns, where pods ask for names.'
 )
@@ -113,7 +114,7 @@ def _run_node(
     urls: tuple[str, ...], found: Discovery | None, data_dir: Path, env: Env, *,
     name: str | None, listen: str, labels: str, taints: tuple[str, ...] | None, cluster_dns: str,
     pod_network: str | None, pod_range: str | None, service_range: str | None, published: tuple[str, ...] | None,
-    mounts: tuple[str, ...] | None, **images: Any,
+    mounts: tuple[str, ...] | None, devices: tuple[str, ...] | None, **images: Any,
 ) -> int:  # fmt: skip
     """Run a node agent alone, in any other cluster. found: None if the node has its credentials."""
     with imports.quickly():
@@ -135,6 +136,7 @@ def _run_node(
         ['--name', name, '--kubeconfig', str(credentials.kubeconfig), '--data-dir', str(data_dir), '--listen', where,
          '--tls-cert', str(certificate), '--tls-key', str(key), '--client-ca', str(credentials.authority),
          '--labels', labels, '--register-with-taints', ','.join(taints or ()),
+         *(['--devices', ','.join(devices)] if devices else []),
          *names(cluster_dns, where), *image_flags(data_dir, env, **images),
          *(f'--{flag}={value}' for flag, value in network.node_flags(own).items())],
         prog='kctl agent',

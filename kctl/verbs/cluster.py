@@ -23,6 +23,7 @@ from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
     COMPONENT_PODS,
     DATA_DIR,
+    DEVICES,
     NOT_EMPTY,
     PLAIN_DATA_DIR,
     SHOWN_DATA_DIR,
@@ -68,6 +69,7 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
     image_options,
     programs_option('allow'),
     COMPONENT_PODS,
+    DEVICES,
     backups.backup_options,
     click.option('--example', help='Run an example, such as hello, and wait until it is Available.'),
     click.option('--with-parent', is_flag=True, help='The cluster ends with the process that runs this command.'),

@@ -15,7 +15,7 @@ from kctl.local.images import image_options
 from kctl.local.layout import ClusterError
 from kctl.local.network import network_options
 from kctl.local.release import release_options, take_wish
-from kctl.verbs.lib.clusters import COMPONENT_PODS
+from kctl.verbs.lib.clusters import COMPONENT_PODS, DEVICES
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -34,6 +34,7 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 @network_options
 @image_options
 @COMPONENT_PODS
+@DEVICES
 @click.argument('command', nargs=-1, required=True)
 def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) -> int:
     """Run COMMAND against a new cluster, then delete the cluster.

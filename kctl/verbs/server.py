@@ -17,6 +17,7 @@ from kctl.local.release import release_options, take_wish
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
 from kctl.verbs.lib.clusters import (
     COMPONENT_PODS,
+    DEVICES,
     NOT_EMPTY,
     configurable,
     data_dir_option,
@@ -50,6 +51,7 @@ from kctl.verbs.lib.suggestions import Commands
 @click.option('--disable-agent/--enable-agent', default=None, help='Run no pods on this server. Default: run pods.')
 @programs_option('refuse')
 @COMPONENT_PODS
+@DEVICES
 @click.option(
     '--network',
     type=click.Choice(['carrier', 'routes', 'vxlan']),

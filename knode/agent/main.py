@@ -48,6 +48,7 @@ from knode.node.linux import userns
 from knode.node.machine import describe, short_hash
 from knode.node.release import remember
 from knode.pods.checkpoint import Checkpoints
+from knode.pods.devices.claims import Claims
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.host import Host
 from knode.pods.manager import PodManager
@@ -74,6 +75,8 @@ if TYPE_CHECKING:
     from knode.pods.csi.volumes import CsiVolumes
 
 log = structlog.get_logger('knode.agent')
+
+HAD_DEVICES = 'had-devices'
 
 
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
@@ -211,6 +214,8 @@ class Agent:
         cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
         self._logs = LogService(config, env, metrics.registry, warn)
         self._csi = _csi_volumes(config, client, platform)
+        claims = Claims(workers.states, self._csi.plugins if self._csi else None)
+        self._device_tasks = self._declare_devices(client, claims, platform)
         host = Host(
             env, config.name, keeper.address, drivers, pool, platform.checkpoints, self._objects,
             self._mirrors, events, images, keeper.allocatable(), keeper.known_node,
@@ -219,7 +224,7 @@ class Agent:
             pod_dns=config.cluster_dns, pod_network=config.pod_network, store=self._volumes.store,
             node_network=networks.node if networks else None,
             logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
-            log_directory=platform.log_directory, node_root=platform.node_root, csi=self._csi,
+            log_directory=platform.log_directory, node_root=platform.node_root, csi=self._csi, claims=claims,
             release=client.release, max_restart_period_s=config.max_container_restart_period_s,
         )  # fmt: skip
         self._manager = PodManager(
@@ -229,6 +234,22 @@ class Agent:
         self._server = NodeServer(
             config, env, workers, stats, Access(config, env, client), node=host.node_network, release=client.release
         )
+
+    def _declare_devices(
+        self, client: Client, claims: Claims, platform: Platform
+    ) -> dict[str, Callable[[], Awaitable[object]]]:
+        """The tasks of a node that has devices, or once had some and may have slices left. Raises BadSetting."""
+        config, disk = self._config, self._env.disk
+        if not (config.devices or disk.exists(config.data_dir / HAD_DEVICES)):
+            return {}
+        from knode.agent.devices import DeclaredDevices  # noqa: PLC0415 — few agents have them
+
+        devices = DeclaredDevices(
+            config, client, node=self._keeper.informer, claims=claims, workers=self._workers, warn=self._warn,
+            has_files=platform.root is None,
+        )  # fmt: skip
+        disk.replace(config.data_dir / HAD_DEVICES, b'')
+        return devices.tasks()
 
     async def serve(self, ready: Callable[[], None]) -> None:
         try:
@@ -307,6 +328,7 @@ class Agent:
             'memory limits': Watchdog(self._env, self._workers.states).run,
             'mirror pods': self._mirrors.run,
             **self._logs.tasks,
+            **self._device_tasks,
         }
         if self._config.labels.get(STORE) != SIMULATED:
             with suppress(OSError):  # the task tries again and reports the error

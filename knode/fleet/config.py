@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 from pydantic import AfterValidator, Field, model_validator
 from pydantic_settings import SettingsConfigDict
@@ -31,6 +31,10 @@ class FleetConfig(Config):
     cpu: Annotated[str, AfterValidator(_amount)] = Field('32', description='CPU capacity of each node.')
     memory: Annotated[str, AfterValidator(_amount)] = Field('256Gi', description='Memory capacity of each node.')
     pods: int = Field(110, ge=1, le=250, description='Pod capacity of each node.')
+    devices: tuple[str | dict[str, Any], ...] = Field(
+        (),
+        description='Devices of each node: NAME=COUNT or a YAML file, with commas; see docs/devices.md.',
+    )
     zones: int = Field(3, ge=1, description='Number of zones that the nodes are spread over.')
     lease_duration_s: int = Field(600, ge=40, description='Duration of node leases. They are renewed four times in it.')
 

@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from typing import TYPE_CHECKING
 
 from kclient.api import Client
 from kclient.following import following
-from kclient.informer import InformerSet, strip_managed_fields
+from kclient.informer import Informer, InformerSet, strip_managed_fields
 from kclient.kubeconfig import load
 from kcore.contracts.simulation import SIMULATOR
 from kcore.env import Env
+from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.gvk import NODES, PODS
 from kcore.process import Ready
 from kcore.tasks import start_essential
@@ -21,6 +23,9 @@ from knode.fleet.config import FleetConfig
 from knode.fleet.nodes import Nodes
 from knode.fleet.pods import Pods
 from knode.pods.statuses import Statuses
+
+if TYPE_CHECKING:
+    from knode.devices.publisher import Publisher
 
 
 async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
@@ -37,5 +42,21 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
         informers.start(group)
         await informers.synced()
         start_essential(group, 'pod statuses', statuses.run())
+        if publisher := await _publisher(config, client, nodes):
+            start_essential(group, 'device slices', publisher.run())
         with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates)):
             await Nodes(config, client, nodes).run(ready)
+
+
+async def _publisher(config: FleetConfig, client: Client, nodes: Informer) -> Publisher | None:
+    """The publisher of the nodes' devices; None if they have none, and no earlier start has left slices."""
+    label = SIMULATOR, str(config.number)
+    if not config.devices:
+        if not client.release.gates.is_open('DynamicResourceAllocation'):
+            return None
+        if not (await client.list(RESOURCESLICES, label_selector='='.join(label), limit=1)).items:
+            return None
+    from knode.devices.declared import load as load_devices  # noqa: PLC0415 — few simulators have devices
+    from knode.devices.publisher import Publisher  # noqa: PLC0415
+
+    return Publisher(client, load_devices(config.devices, client.env), nodes, label=label)

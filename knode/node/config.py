@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Literal, Self
+from typing import Any, Literal, Self
 
 from pydantic import Field, model_validator
 from pydantic_settings import SettingsConfigDict
@@ -67,6 +67,9 @@ class NodeConfig(Config):
     memory: str = Field('', description='Memory capacity; default: that of the machine.')
     ephemeral_storage: str = Field('', description='Local storage capacity; default: that of the disk.')
     pods: int = Field(110, ge=0, le=10_000, description='Maximum number of pods.')
+    devices: tuple[str | dict[str, Any], ...] = Field(
+        (), description='Devices for ResourceClaims: NAME=COUNT or a YAML file, with commas; see docs/devices.md.'
+    )
     labels: dict[str, str] = Field(default_factory=dict, description='Additional node labels: a=b,c=d.')
     register_with_taints: tuple[str, ...] = Field(
         (), description='Taints of a Node that the agent creates: KEY[=VALUE]:EFFECT,...'

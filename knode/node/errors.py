@@ -81,6 +81,10 @@ class ClaimError(VolumeError):
     """A volume's claim or its PersistentVolume is missing, or not ready yet."""
 
 
+class DeviceError(NodeError):
+    """A pod may not use one of its ResourceClaims, or its devices cannot be prepared."""
+
+
 class NotFoundError(NodeError):
     """A request to the node's server names a pod or container that is not here. HTTP 404."""
 

@@ -154,15 +154,23 @@ def _shortages(pod: Obj, others: Collection[Obj], allocatable: Mapping[str, str]
     most = int(allocatable.get(PODS, '110'))
     if len(others) + 1 > most:
         yield Shortage(PODS, 1, len(others), most)
-    mine = {n: wanted for n, wanted in requests(pod).items() if wanted and (n in allocatable or not is_extended(n))}
+    mine = {n: wanted for n, wanted in _unclaimed(pod).items() if wanted and (n in allocatable or not is_extended(n))}
     used: dict[str, int] = {}
     for other in others if mine else ():
-        for name, wanted in requests(other).items():
+        for name, wanted in _unclaimed(other).items():
             used[name] = used.get(name, 0) + wanted
     for name, wanted in sorted(mine.items()):
         capacity = amount(name, allocatable.get(name, '0'))
         if used.get(name, 0) + wanted > capacity:
             yield Shortage(name, wanted, used.get(name, 0), capacity)
+
+
+def _unclaimed(pod: Obj) -> Mapping[str, int]:
+    """A pod's requests without the extended resources that a ResourceClaim serves."""
+    if (claim := status_of(pod).get('extendedResourceClaimStatus')) is None:
+        return requests(pod)
+    served = {mapping['resourceName'] for mapping in claim.get('requestMappings') or ()}
+    return {name: wanted for name, wanted in requests(pod).items() if name not in served}
 
 
 # --- making room

@@ -17,6 +17,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.statefile import Damaged, seal, unseal
 from knode.images.layers.removal import remove_tree
+from knode.pods.devices.prepared import Claim
 from knode.pods.model import Verdict
 from knode.runtime.driver import Handle
 
@@ -35,6 +36,8 @@ class Checkpoint:
     verdict: Verdict | None = None
     level: str = ''
     """The Pod Security level that the pod's namespace enforced when it was last read; empty: not known."""
+    claims: tuple[Claim, ...] = ()
+    """The ResourceClaims that are prepared for the pod."""
 
     @property
     def uid(self) -> str:
@@ -50,6 +53,7 @@ class Checkpoint:
                 'handle': self.handle.to_json() if self.handle else None,
                 'verdict': astuple(self.verdict) if self.verdict else None,
                 'level': self.level,
+                'claims': self.claims,
             }
         )
         return seal(text)
@@ -65,6 +69,7 @@ class Checkpoint:
             handle,
             Verdict(*raw['verdict']) if raw['verdict'] else None,
             raw.get('level', ''),
+            claims=tuple(raw.get('claims', ())),
         )
 
 

@@ -24,6 +24,7 @@ from knode.network.netns.node import NodeNetwork
 from knode.node.addresses import AddressPool
 from knode.node.errors import ShimError
 from knode.pods.checkpoint import Checkpoints
+from knode.pods.devices.claims import Claims
 from knode.pods.environment import Downward, Sources
 from knode.pods.isolation import Network
 from knode.pods.memory_volumes import Memory
@@ -118,6 +119,7 @@ class Host:
     csi: CsiVolumes | None = None
     slow_keys: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while an RSA key is made, so that pod certificates take one thread at most."""
+    claims: Claims = field(default_factory=Claims)
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
     release: Release = field(default_factory=Release)
     max_restart_period_s: float = BACKOFF_CAP_S

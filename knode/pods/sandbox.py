@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from kcore.meta.devices import uses_claims
 from kcore.meta.times import format_time
-from knode.node.errors import NoAddress, ShimError, VolumeError
+from knode.node.errors import DeviceError, NoAddress, ShimError, VolumeError
 from knode.pods import isolation
 from knode.pods.host import Host
 from knode.pods.pulls import Pulls
@@ -24,7 +25,7 @@ class Sandboxes:
         self._host, self._state, self._volumes, self._pulls, self._changed = host, state, volumes, pulls, changed
 
     async def open(self) -> None:
-        """Open the pod's sandbox. A failure emits an event and raises ShimError, NoAddress or VolumeError."""
+        """Open the pod's sandbox. A failure emits an event and raises a NodeError."""
         state = self._state
         if state.handle is not None:
             self._emit('Normal', 'SandboxChanged', 'Pod sandbox changed, it will be killed and re-created.')
@@ -36,6 +37,10 @@ class Sandboxes:
             raise
         except VolumeError as e:
             self._emit('Warning', 'FailedMount', str(e))
+            raise
+        except DeviceError as e:
+            text = f'Failed to prepare dynamic resources: prepare dynamic resources: {e}'
+            self._emit('Warning', 'FailedPrepareDynamicResources', text)
             raise
         self._host.metrics.pod_started()
         await self._host.checkpoints.save(state.checkpoint)
@@ -55,6 +60,8 @@ class Sandboxes:
         state.driver = await host.driver_for(state.pod)
         memory = in_memory(state) | {str(path): 0 for path in held.mount_points(host, state)}
         await self._volumes.set_up(state.pod)
+        if uses_claims(state.pod):
+            await host.claims.prepare(state, host.objects.read)
         await self._pulls.look_for_secrets(state.pod)
         with host.metrics.sandbox(state.driver.name if spec.get('runtimeClassName') else '', host.env.clock):
             handle = await state.driver.open(self._described(memory), self._changed)

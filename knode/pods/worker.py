@@ -208,6 +208,7 @@ class PodWorker:
         if decision.restarts:
             self.reporter.report(view, done=False)
         if not view.sandbox and (self.state.ending or finished(view)):
+            await self._host.claims.unprepare(self.state)
             await self._volumes.unpublish()
         starting = any(isinstance(a, OpenSandbox | Start) for a in decision.actions)
         if starting:

@@ -130,6 +130,8 @@ class Mount:
     """`HostToContainer` or `Bidirectional`; empty: later mounts pass in neither direction."""
     layers: Sequence[str] = ()
     """The layers of an image, topmost first, to mount in place of `source`, which is then an empty directory."""
+    is_device: bool = False
+    """The source is a device file that is allocated to the container, which may therefore open it."""
 
 
 @dataclass(frozen=True, slots=True)

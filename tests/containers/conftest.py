@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import tempfile
 
@@ -45,7 +46,7 @@ def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
 
 @pytest.fixture(scope='package')
 def private_machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
-    """A cluster in the private mode. Its nodes have the machine's folder `shared` at three paths.
+    """A cluster in the private mode. Its nodes have the machine's folder `shared` at three paths, and one device each.
 
     `published` maps ports of its nodes to those of localhost.
     """
@@ -55,7 +56,9 @@ def private_machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
     flags = [word for target, port in published.items() for word in ('--publish', f'{port}:{target}')]
     flags += ['--mount', f'{shared}:/mnt/shared', '--mount', f'{shared}:/mnt/read-only:ro']
     flags += ['--mount', f'{shared}:/etc/ssl']  # it covers a mount of the node's own
-    for made in _cluster(user, folder, base, *PRIVATE, *flags):
+    devices = {'name': 'gpu', 'files': ['/dev/ptmx:/dev/gpu{index}'], 'mounts': [f'{shared}:/opt/gpu:ro']}
+    (folder / 'devices.yaml').write_text(json.dumps([devices]))
+    for made in _cluster(user, folder, base, *PRIVATE, *flags, '--devices', str(folder / 'devices.yaml')):
         made.published = published
         yield made
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import wraps
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ import click
 
 from kcore import imports, log
 from kcore.env import Env
-from kcore.tasks import causes
+from kcore.tasks import BadSetting, causes
 from kctl.local.images import Command
 from kctl.local.layout import CONFIG_FILE, SHELL_VARIABLE, ClusterError, Layout
 from kctl.verbs.lib.session import Flags
@@ -46,6 +46,26 @@ COMPONENT_PODS = click.option(
     default=None,
     help='Show the components as mirror pods in kube-system, with their logs. A new cluster does not.',
 )
+
+
+def _devices(_: click.Context, _option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
+    if not values:
+        return None
+    from knode.devices.declared import is_path, load  # noqa: PLC0415 — few commands have devices
+
+    given = filter(None, ','.join(values).split(','))  # an empty value clears a saved list
+    entries = tuple(os.path.abspath(os.path.expanduser(one)) if is_path(one) else one for one in given)
+    try:
+        load(entries, Env.real())
+    except BadSetting as e:
+        raise click.BadParameter(str(e).removeprefix('--devices: ')) from None
+    return entries
+
+
+DEVICES = click.option(
+    '--devices', metavar='NAME=COUNT|FILE', multiple=True, callback=_devices,
+    help="Devices of each node for ResourceClaims, such as gpu=2; may be repeated. '' removes them.",
+)  # fmt: skip
 
 
 def programs_option(default: str) -> Callable[[Command], Command]:

@@ -1,4 +1,4 @@
-"""The plugin watcher: registers the CSI drivers whose sockets lie in `plugins_registry`, and lists them in the API.
+"""The plugin watcher: registers the drivers whose sockets lie in `plugins_registry`, and lists those of CSI in the API.
 
 Source: pkg/kubelet/pluginmanager, pkg/volume/csi/csi_plugin.go, pkg/volume/csi/nodeinfomanager.
 """
@@ -36,6 +36,7 @@ CALL_TIMEOUT_S = 10.0
 RETRY_BASE_S, RETRY_CAP_S = 0.1, 30.0
 POLL_S = 1.0
 """The interval between scans where the kernel gives no inotify instance."""
+DEVICE_SERVICES = ('v1.DRAPlugin', 'v1beta1.DRAPlugin')
 COUNT_MAX = (1 << 31) - 1
 Socket = tuple[str, int, int]
 """The name, inode and time of a socket, by which a new one of the same name is noticed."""
@@ -45,12 +46,14 @@ Socket = tuple[str, int, int]
 class Driver:
     name: str
     endpoint: str
-    capabilities: frozenset[int]
+    capabilities: frozenset[int] = frozenset()
+    device_service: str = ''
+    """The gRPC service of a DRA driver; empty for a CSI driver."""
 
 
 class Plugins:
     def __init__(self, node: str, client: Client, root: NodeRoot) -> None:
-        self._node, self._client, self._root = node, client, root
+        self._node, self._client, self.root = node, client, root
         self._sockets: dict[Socket, Driver | None] = {}
         """The driver behind each socket that has answered, oldest first; None for a refused plugin."""
         self._counted: dict[str, float] = {}
@@ -59,22 +62,22 @@ class Plugins:
         self._listed = False
         """Whether the API is known to list no driver that has gone."""
 
-    async def driver(self, name: str) -> Driver:
+    async def driver(self, name: str, *, of_devices: bool = False) -> Driver:
         """A registered driver; the newest if it has several sockets. Raises VolumeError."""
-        if self._root.used.is_set():  # a new agent first meets the plugins that are running
+        if self.root.used.is_set():  # a new agent first meets the plugins that are running
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._scanned.wait(), CALL_TIMEOUT_S)
         for found in reversed(self._sockets.values()):
-            if found is not None and found.name == name:
+            if found is not None and found.name == name and bool(found.device_service) == of_devices:
                 return found
         raise VolumeError(f'driver name {name} not found in the list of registered CSI drivers')
 
     async def run(self) -> NoReturn:
         """Follow the directory of sockets, once a pod has used the node's root."""
-        await self._root.used.wait()
-        directory, backoff = self._root.outside(REGISTRY), Backoff(RETRY_BASE_S, RETRY_CAP_S, self._client.env.rng)
+        await self.root.used.wait()
+        directory, backoff = self.root.outside(REGISTRY), Backoff(RETRY_BASE_S, RETRY_CAP_S, self._client.env.rng)
         if not self._client.env.disk.exists(directory):
-            await self._root.make_directory(REGISTRY)
+            await self.root.make_directory(REGISTRY)
         with contextlib.ExitStack() as stack:
             try:
                 changed, idle_s = stack.enter_context(DirectoryWatch(directory)).changed, RETRY_CAP_S
@@ -103,7 +106,7 @@ class Plugins:
                 complete = False
         self._scanned.set()
         if not self._listed:
-            names = {driver.name for driver in self._sockets.values() if driver}
+            names = {driver.name for driver in self._sockets.values() if driver and not driver.device_service}
             await self._list(lambda entry: entry['name'] in names)
             self._listed = True
         return complete
@@ -141,6 +144,11 @@ class Plugins:
         await self._call(path, f'{REGISTRATION}NotifyRegistrationStatus', status)
 
     async def _register(self, info: protocol.PluginInfo, endpoint: str) -> Driver:
+        if info.kind == 'DRAPlugin':
+            if service := next((one for one in DEVICE_SERVICES if one in info.versions), ''):
+                log.info('plugin registered', driver=info.name, endpoint=endpoint)
+                return Driver(info.name, endpoint, device_service=service)
+            raise VolumeError(f'none of the services {list(info.versions)} of DRA driver {info.name} is supported')
         if info.kind != 'CSIPlugin':
             raise VolumeError(f'no handler registered for plugin type: {info.kind}')
         if not any(version.removeprefix('v').startswith('1.') for version in info.versions):
@@ -156,7 +164,7 @@ class Plugins:
         return Driver(info.name, endpoint, capabilities)
 
     async def _call(self, endpoint: str, method: str, request: bytes = b'') -> bytes:
-        return await protocol.call(self._root, endpoint, method, request, CALL_TIMEOUT_S)
+        return await protocol.call(self.root, endpoint, method, request, CALL_TIMEOUT_S)
 
     async def _label(self, topology: Mapping[str, str]) -> None:
         labels = labels_of(await self._client.get(NODES, self._node))

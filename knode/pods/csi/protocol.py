@@ -90,34 +90,39 @@ def encode(*fields: tuple[int, int | str | bytes | Mapping[str, str]]) -> bytes:
 
 def plugin_info(reply: bytes) -> PluginInfo:
     """Raises CsiError."""
-    return PluginInfo(_text(reply, 1), _text(reply, 2), _text(reply, 3), tuple(map(_decoded, _all(reply, 4))))
+    return PluginInfo(text_of(reply, 1), text_of(reply, 2), text_of(reply, 3), tuple(texts_of(reply, 4)))
 
 
 def node_info(reply: bytes) -> NodeInfo:
     """Raises CsiError."""
-    segments = (segment for topology in _all(reply, 3) for segment in _all(topology, 1))
+    segments = (segment for topology in all_of(reply, 3) for segment in all_of(topology, 1))
     most = _number(reply, 2)
-    return NodeInfo(_text(reply, 1), most if most < 1 << 63 else 0, {_text(s, 1): _text(s, 2) for s in segments})
+    return NodeInfo(text_of(reply, 1), most if most < 1 << 63 else 0, {text_of(s, 1): text_of(s, 2) for s in segments})
 
 
 def capabilities(reply: bytes) -> frozenset[int]:
     """Raises CsiError."""
-    return frozenset(_number(rpc, 1) for capability in _all(reply, 1) for rpc in _all(capability, 1))
+    return frozenset(_number(rpc, 1) for capability in all_of(reply, 1) for rpc in all_of(capability, 1))
 
 
-def _all(message: bytes, number: int, wire: int = protobuf.BYTES) -> list[Any]:
+def all_of(message: bytes, number: int, wire: int = protobuf.BYTES) -> list[Any]:
+    """The values of a field. This and the next two functions raise CsiError."""
     try:
         return [value for found, kind, value in protobuf.fields(message) if (found, kind) == (number, wire)]
     except protobuf.ProtobufError as e:
         raise CsiError('Internal', f'grpc: failed to unmarshal the received message: {e}') from e
 
 
-def _text(message: bytes, number: int) -> str:
-    return _decoded([b'', *_all(message, number)][-1])
+def text_of(message: bytes, number: int) -> str:
+    return _decoded([b'', *all_of(message, number)][-1])
+
+
+def texts_of(message: bytes, number: int) -> list[str]:
+    return [*map(_decoded, all_of(message, number))]
 
 
 def _number(message: bytes, number: int) -> int:
-    return int([0, *_all(message, number, protobuf.VARINT)][-1])
+    return int([0, *all_of(message, number, protobuf.VARINT)][-1])
 
 
 def _decoded(text: bytes) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from knode.pods.host import Host
 from knode.pods.steps.command import Command
+from knode.pods.steps.devices import Devices
 from knode.pods.steps.image import FromImage
 from knode.pods.steps.limits import Limits
 from knode.pods.steps.names import Names
@@ -30,6 +31,7 @@ def steps(host: Host) -> tuple[Step, ...]:
         Command(host),
         Limits(host),
         Mounts(host),
+        Devices(host),
         Pages(host),
         SharedMemory(host),
         Names(host),

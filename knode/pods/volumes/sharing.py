@@ -13,8 +13,9 @@ def in_node(host: Host, state: PodState, name: str) -> str:
 
 
 def node_namespace(host: Host, state: PodState) -> int:
-    """The mount namespace of the node's root directory if a volume of the pod lies in it; else -1."""
+    """The mount namespace of the node's root directory if a volume or a device of the pod lies in it; else -1."""
     used = any(in_node(host, state, volume['name']) for volume in state.pod['spec'].get('volumes') or ())
+    used |= any(claim['plugins'] for claim in state.checkpoint.claims)
     return host.node_root.namespace if host.node_root is not None and used else -1
 
 

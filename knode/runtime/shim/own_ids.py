@@ -82,7 +82,7 @@ def shift_layers(ids: OwnIds, store: str, upper: str) -> str:
 
 def shift_volumes(ids: OwnIds, sources: Sequence[tuple[Mapping[str, Any], int]]) -> None:
     """Shift the ids of detached mounts, and make the pod's root the owner of what the caller creates from now on."""
-    for mount, tree in sources:
+    for mount, tree in (source for source in sources if not source[0].get('is_device')):
         try:
             kernel.shift_ids(tree, ids.namespace)
         except OSError as e:

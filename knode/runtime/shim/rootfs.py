@@ -108,7 +108,7 @@ def _devices(*, tty: bool, privileged: bool) -> Iterator[Tree]:
 
 def _volume(mount: Mapping[str, Any], tree: int, *, privileged: bool) -> Tree:
     """A volume's mount, with nodev unless privileged: root may create device nodes, and nothing else blocks them."""
-    if not privileged and not _is_usual_device(os.fstat(tree)):
+    if not (privileged or mount.get('is_device')) and not _is_usual_device(os.fstat(tree)):
         kernel.restrict(tree, MS_NODEV, recursive=True)
     return Tree(tree, os.path.normpath('/' + mount['target'].lstrip('/')))
 

@@ -20,6 +20,7 @@ from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
 from kcore.contracts import simulation
 from kcore.contracts.simulation import PREFIX
+from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, EVENTS, LEASES, NODES, PODS, SECRETS, SERVICES, Resource
 from kcore.meta.objects import get_condition, get_path, is_pod_ready, name_of
 from kctl.local.progress import Progress
@@ -377,3 +378,15 @@ async def test_a_simulated_pod_keeps_a_memory_limit_until_it_uses_less_and_is_ki
             {'memory': most},
             [state],
         )
+
+
+@with_fleet()
+async def test_simulated_nodes_have_the_devices_of_the_simulators_last_start(fleet):
+    async def published(**settings):
+        await fleet.start(**settings)
+        specs = (part['spec'] for part in (await fleet.api.list(RESOURCESLICES)).items)
+        return [(spec['nodeName'], len(spec['devices']), spec['pool']['generation']) for spec in specs]
+
+    assert await published(devices='gpu=2') == [(f'simulated-{n}', 2, 1) for n in (1, 2, 3)]
+    assert await published(devices=[{'name': 'gpu', 'count': 8, 'nodes': ['*-2']}]) == [('simulated-2', 8, 2)]
+    assert await published() == []

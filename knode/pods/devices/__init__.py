@@ -1,0 +1,1 @@
+"""The devices of pods: their ResourceClaims are checked and prepared before the sandbox opens."""

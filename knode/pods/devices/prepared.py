@@ -1,0 +1,76 @@
+"""A pod's prepared claims as its checkpoint keeps them, and which of their devices a container gets. Pure.
+
+Source: pkg/kubelet/cm/dra (GetResources, UpdateAllocatedResourcesStatus).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TypedDict
+
+from kcore.meta.objects import Obj, get_path
+
+
+class Path(TypedDict):
+    source: str
+    target: str
+    read_only: bool
+    is_device: bool
+
+
+class Given(TypedDict):
+    """A device, with what a container gets with it."""
+
+    id: str
+    requests: list[str]
+    """The requests of the claim that it serves; none means all."""
+    declared: bool
+    """Whether the node declares it. The paths of a plugin's device lie in the node's root directory."""
+    env: dict[str, str]
+    paths: list[Path]
+    ignored: list[str]
+    """What its plugin asks for and the node does not do."""
+
+
+class Claim(TypedDict):
+    entry: str
+    """Its name in `spec.resourceClaims`; empty for the claim of the pod's extended resources."""
+    name: str
+    uid: str
+    plugins: list[str]
+    """The drivers whose plugins may have prepared it."""
+    devices: list[Given]
+    ready: bool
+
+
+def by_reference(claims: Iterable[Claim], container: Obj) -> Iterator[tuple[str, list[Given]]]:
+    """The devices behind each entry of a container's `resources.claims`, with the entry's name in the status."""
+    for reference in get_path(container, 'resources.claims') or ():
+        request = reference.get('request') or ''
+        yield f'claim:{reference["name"]}/{request}'.removesuffix('/'), _serving(claims, reference['name'], request)
+
+
+def of_container(claims: Iterable[Claim], pod: Obj, container: Obj) -> list[Given]:
+    """The devices that a container asks for by its claims and by its extended resources, each once."""
+    found = [device for _, devices in by_reference(claims, container) for device in devices]
+    for mapping in get_path(pod, 'status.extendedResourceClaimStatus.requestMappings') or ():
+        if mapping['containerName'] == container['name']:
+            found += _serving(claims, '', mapping['requestName'])
+    return list({device['id']: device for device in found}.values())
+
+
+def _serving(claims: Iterable[Claim], entry: str, request: str) -> list[Given]:
+    devices = (device for claim in claims if claim['entry'] == entry for device in claim['devices'])
+    return [
+        device for device in devices
+        if not (request and device['requests']) or request in {name.partition('/')[0] for name in device['requests']}
+    ]  # fmt: skip
+
+
+def environment(devices: Iterable[Given]) -> dict[str, str]:
+    """The devices' variables. The values of declared ones are joined with commas; of a plugin's, the last counts."""
+    values: dict[str, dict[str, None]] = {}
+    for device in devices:
+        for name, value in device['env'].items():
+            values[name] = (values.get(name, {}) if device['declared'] else {}) | {value: None}
+    return {name: ','.join(listed) for name, listed in values.items()}
