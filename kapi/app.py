@@ -13,6 +13,7 @@ from typing import NoReturn, TypeVar
 import structlog
 from aiohttp import web
 
+from kapi.authn.build import check_front_proxy
 from kapi.config import ApiConfig
 from kapi.loops import endpoints
 from kapi.loops.release import next_choice
@@ -61,7 +62,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
         driver = open_storage(config.storage, env)
     except ValueError as e:
         raise tasks.BadSetting(f'--storage: {e}') from None
-    storage = encrypted(driver, config.encryption_key_file, env)
+    storage = encrypted(driver, config.encryption_key_file, env, skips=config.skip_unreadable_secrets)
     server = _build(config, env, storage, _expected(config, env))  # while the store elects its leader
     try:
         await _patiently(storage.start)
@@ -71,6 +72,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
                 await server.close(keep_storage=True)
                 gc.unfreeze()  # the objects of that server
                 server = _build(server.config, env, storage, choice)
+            check_front_proxy(config, env, choice.gates)
             record.note(choice, config, env.disk)
             choice = await _run_server(server, storage, tls, ready)
             log.info('the cluster has moved', to=str(choice))

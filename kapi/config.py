@@ -98,6 +98,9 @@ class ApiConfig(Config):
     encryption_key_file: Path | None = Field(
         None, description='Keys that encrypt Secrets at rest; default: no encryption.'
     )
+    skip_unreadable_secrets: bool = Field(
+        default=False, description='Start without the Secrets that no key opens, so that they can be deleted.'
+    )
     keep_stored_templates: bool = Field(
         False, description='Serve the pod templates that 0.2.0 stored unchanged; needed while its API servers run.'
     )

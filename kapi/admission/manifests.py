@@ -124,7 +124,7 @@ class Manifests:
 def _directory(plugin: str, settings: Any) -> Path:
     match settings:
         case {'staticManifestsDir': str(directory), **rest} if Path(directory).is_absolute():
-            if others := sorted(key for key, value in rest.items() if value and key not in {'apiVersion', 'kind'}):
+            if others := [key for key, value in rest.items() if value and key not in {'apiVersion', 'kind'}]:
                 raise ValueError(f'{plugin}: {others[0]} is not supported')
             return Path(directory)
     raise ValueError(f'{plugin}: staticManifestsDir must be an absolute path')

@@ -21,7 +21,10 @@ from kapi.authn.webhook import WebhookTokens
 from kapi.authn.x509 import ClientCertificate, FrontProxy, Peers
 from kapi.storage.cache import Cache
 from kcore.env import Env
+from kcore.features.gates import Gates
+from kcore.network import pem
 from kcore.network.trust import foreign_client
+from kcore.tasks import BadSetting
 
 if TYPE_CHECKING:
     from kapi.config import ApiConfig
@@ -81,6 +84,16 @@ def build(
         asked.append(FrontProxy(peers, config.requestheader_allowed_names))
     asked += [ClientCertificate(peers, cache), bearer]
     return Authentication(Union(asked, anonymous=config.anonymous_auth), bearer, tokens, tuple(remotes))
+
+
+def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:
+    """Raise BadSetting if every user's certificate would be that of a front proxy, which can speak for anyone."""
+    files = [file for file in (config.client_ca, config.requestheader_client_ca_file) if file is not None]
+    if len(files) < 2 or config.requestheader_allowed_names:
+        return
+    users, proxies = ({b.data for b in pem.blocks(env.disk.read(file).decode(errors='replace'))} for file in files)
+    if users & proxies and gates.is_open('a shared authority needs the names of front proxies'):
+        raise BadSetting('--requestheader-client-ca-file overlaps --client-ca, so set --requestheader-allowed-names')
 
 
 def _oidc(config: ApiConfig) -> OidcSettings:

@@ -83,6 +83,7 @@ class ApiServer(Services):
         self.metrics = Metrics(gates)
         stored = [kind.under(gates) for kind in (*kinds.KINDS, *kinds.GOVERNING)]
         current = EarlierObjects(storage, stored, keep_templates=config.keep_stored_templates)
+        self.storage = storage
         self.cache = Cache(current, env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache, storage)
         self.catalog = Catalog(apis.served(self.choice), gates)

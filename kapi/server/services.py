@@ -32,6 +32,7 @@ from kapi.server.metrics import Metrics
 from kapi.server.openapi import OpenApi
 from kapi.server.podnetwork import NamedPods
 from kapi.server.schemas import Schemas
+from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
@@ -61,6 +62,8 @@ class Services:
     started: datetime
 
     # objects
+    storage: Storage
+    """The store below the cache."""
     cache: Cache
     catalog: Catalog
     schemas: Schemas

@@ -177,11 +177,18 @@ class KeyFile:
 class EncryptedStorage:
     """A `Storage` whose values under PREFIXES are sealed below it and clear above it.
 
-    `renewed` gives a new sealer when there are other keys.
+    `renewed` gives a new sealer when there are other keys. With `skips`, lists leave out the values that do not open.
     """
 
-    def __init__(self, inner: Storage, sealer: Sealer, renewed: Callable[[], Sealer | None] = lambda: None) -> None:
-        self._inner = inner
+    def __init__(
+        self,
+        inner: Storage,
+        sealer: Sealer,
+        renewed: Callable[[], Sealer | None] = lambda: None,
+        *,
+        skips: bool = False,
+    ) -> None:
+        self._inner, self._skips = inner, skips
         self._sealer = sealer
         self._renewed = renewed
         self._resealed_by: Sealer | None = None
@@ -212,6 +219,33 @@ class EncryptedStorage:
     def _clear(self, found: Versioned) -> Versioned:
         return replace(found, value=self.open(found.key, found.value)) if _covered(found.key) else found
 
+    def _is_skipped(self, key: str, value: bytes) -> bool:
+        if not self._skips or not _covered(key):
+            return False
+        try:
+            self.open(key, value)
+        except Sealed as e:
+            log.error('unreadable value skipped', key=key, err=str(e))
+            return True
+        return False
+
+    async def discard(self, key: str, *, dry_run: bool) -> bool:
+        """Delete a value if it is skipped, and return whether it is."""
+        try:
+            found = await self._inner.get(key)
+            if not self._is_skipped(key, found.value):
+                return False
+
+            def unchanged(current: Versioned) -> None:
+                if current.rv != found.rv:
+                    raise KeyMissing(key)
+
+            if not dry_run:
+                await self._inner.delete(key, check=unchanged)
+        except KeyMissing:
+            return False
+        return True
+
     async def start(self) -> None:
         await self._inner.start()
 
@@ -223,7 +257,9 @@ class EncryptedStorage:
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
-        return Page([self._clear(item) for item in page.items], page.rv, page.remaining)
+        while not (items := [i for i in page.items if not self._is_skipped(i.key, i.value)]) and page.remaining:
+            page = await self._inner.list(prefix, rv=page.rv, limit=limit, after=page.items[-1].key)
+        return Page([self._clear(item) for item in items], page.rv, page.remaining)
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         if not _covered(key):
@@ -253,7 +289,8 @@ class EncryptedStorage:
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
         async for batch in self._inner.watch(prefix, from_rv=from_rv):
             if any(_covered(e.key) for e in batch.events):
-                yield Batch(batch.rv, [self._clear_event(e) if _covered(e.key) else e for e in batch.events])
+                events = [e for e in batch.events if not (e.deleted and self._is_skipped(e.key, e.value))]
+                yield Batch(batch.rv, [self._clear_event(e) if _covered(e.key) else e for e in events])
             else:
                 yield batch
 
@@ -288,7 +325,7 @@ class EncryptedStorage:
         return count
 
     async def _reseal_one(self, item: Versioned) -> int:
-        if self._sealer.current(item.value):
+        if self._sealer.current(item.value) or self._is_skipped(item.key, item.value):
             return 0
 
         async def again(current: Versioned) -> bytes:
@@ -308,9 +345,9 @@ def _covered(key: str) -> bool:
     return key.startswith(PREFIXES)
 
 
-def encrypted(storage: Storage, key_file: Path | None, env: Env) -> Storage:
+def encrypted(storage: Storage, key_file: Path | None, env: Env, *, skips: bool = False) -> Storage:
     """`storage`, sealed when there is a key file. Raises BadKeyFile, OSError."""
     if key_file is None:
         return storage
     keys = KeyFile(key_file, env)
-    return EncryptedStorage(storage, keys.sealer(), keys.renewed)
+    return EncryptedStorage(storage, keys.sealer(), keys.renewed, skips=skips)

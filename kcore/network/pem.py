@@ -43,7 +43,7 @@ def _decoded(kind: str, lines: list[str]) -> Block | None:
 
 def certificates(items: Iterable[bytes]) -> str:
     """Certificates in DER as PEM."""
-    lines = []
+    lines: list[str] = []
     for item in items:
         text = base64.b64encode(item).decode()
         body = (text[at : at + LINE_CHARS] for at in range(0, len(text), LINE_CHARS))

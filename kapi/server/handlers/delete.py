@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from typing import NoReturn
 
 import orjson
 
@@ -23,6 +22,7 @@ from kapi.server.handlers.get import namespace_of
 from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
 from kapi.server.respond import entry_reply
+from kapi.storage.encryption import EncryptedStorage
 from kcore.meta.objects import Obj
 
 
@@ -39,7 +39,7 @@ async def delete(ctx: Context, kind: Kind) -> Reply:
     options = await read_options(ctx)
     namespace = namespace_of(ctx, kind)
     if options.unsafe:
-        await _refuse_unsafe(ctx, kind, namespace)
+        return await _delete_unreadable(ctx, kind, namespace, options)
     write = _write(ctx, kind, options)
     entry, gone = await builtins.delete(ctx, stored_kind(kind), (namespace, ctx.info.name), options, write)
     if gone and not kind.strategy.returns_deleted_object:
@@ -47,14 +47,17 @@ async def delete(ctx: Context, kind: Kind) -> Reply:
     return entry_reply(ctx, kind, entry, 202 if options.reports_waiting and not gone else 200)
 
 
-async def _refuse_unsafe(ctx: Context, kind: Kind, namespace: str) -> NoReturn:
-    """An unsafe deletion removes only an object that cannot be read, and a running server has read them all."""
+async def _delete_unreadable(ctx: Context, kind: Kind, namespace: str, options: DeleteOptions) -> Reply:
+    """Remove an object that the server has skipped, without admission and finalizers."""
     ctx.annotations['apiserver.k8s.io/unsafe-delete-ignore-read-error'] = ''
     r, name, verb = kind.resource, ctx.info.name, 'unsafe-delete-ignore-read-errors'
     question = Attributes(ctx.user, verb, r.group, r.version, r.plural, '', namespace, name)
     decision = await ctx.server.authz.decide(question)
     if decision.verdict != 'allow':
         raise Forbidden.on(r, name, f'not permitted to do "{verb}", reason: {decision.reason}')
+    storage, key = ctx.server.storage, ctx.server.registry.key(stored_kind(kind), namespace, name)
+    if isinstance(storage, EncryptedStorage) and await storage.discard(key, dry_run=options.dry_run):
+        return Reply(orjson.dumps(_success(kind, {'metadata': {'name': name}})))
     await ctx.server.registry.get(stored_kind(kind), namespace, name)
     raise Conflict.of(r, name, 'unsafe deletion is not allowed because the object is decodable from storage')
 
@@ -70,9 +73,8 @@ def _write(ctx: Context, kind: Kind, options: DeleteOptions) -> Write:
 
 def _success(kind: Kind, obj: Obj) -> Obj:
     r = kind.resource
-    details: Obj = {'name': obj['metadata']['name'], 'kind': r.plural, 'uid': obj['metadata']['uid']}
-    if r.group:
-        details['group'] = r.group
+    details: Obj = {'name': obj['metadata']['name'], 'kind': r.plural}
+    details |= {key: value for key, value in (('uid', obj['metadata'].get('uid')), ('group', r.group)) if value}
     return {'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Success', 'details': details}
 
 

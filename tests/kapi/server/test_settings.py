@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from kapi.app import run
+from kapi.authn.build import check_front_proxy
 from kapi.config import ApiConfig
 from kapi.schemas import builtin
 from kcore.env import Env
-from kcore.features.gates import DEFAULT
+from kcore.features.gates import DEFAULT, gates_of
 from kcore.tasks import BadSetting, until_signalled
 
 
@@ -48,6 +49,15 @@ async def test_a_file_that_cannot_be_used_is_named(
         file.write_bytes(content)
     with pytest.raises(BadSetting, match=why.format(file=file)):
         await run(settings(authority, **{setting: file}), Env.real(), lambda: None)
+
+
+async def test_front_proxies_that_share_the_authority_of_users_must_be_named(authority: Any) -> None:
+    shared = {'requestheader_client_ca_file': authority.directory / 'ca.crt'}
+    with pytest.raises(BadSetting, match='overlaps --client-ca'):
+        await run(settings(authority, **shared), Env.real(), lambda: None)
+    for release, names in (('1.34', ()), ('1.35', ('proxy',))):
+        config = settings(authority, **shared, requestheader_allowed_names=names)
+        check_front_proxy(config, Env.real(), gates_of(release))
 
 
 async def test_a_bad_oidc_ca_file_is_named(authority: Any, tmp_path: Path) -> None:

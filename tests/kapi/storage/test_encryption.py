@@ -48,6 +48,28 @@ async def test_an_equal_value_is_not_written(inner: Any, stale: bool) -> None:
     assert (again.rv, again.value) == (made.rv, made.value)
 
 
+async def test_a_secret_whose_key_is_lost_is_skipped_and_deleted_only_by_force(inner: Any, serve: Any) -> None:
+    storage, path = EncryptedStorage(inner, Sealer(TWO), skips=True), '/api/v1/namespaces/default/secrets'
+    for name in 'abc':
+        await EncryptedStorage(inner, Sealer(ONE)).create(f'/registry/secrets/default/{name}', b'{}')
+    force = 'ignoreStoreReadErrorWithClusterBreakingPotential=true'
+    async with serve(storage) as world:
+        api = await world.user('admin', 'system:masters')
+        made = [await api.post(path, {'metadata': {'name': name}}) for name in 'as']
+        assert [answer.status for answer in (*made, await api.get(f'{path}/a'))] == [409, 201, 404]
+        assert [item.key for item in (await storage.list('/registry/secrets/', limit=1)).items] == [KEY]
+        assert await storage.reseal() == 0
+        rbac, meta = '/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings', {'name': 'u'}
+        bound = {'roleRef': {'kind': 'ClusterRole', 'name': 'admin'}, 'subjects': [{'kind': 'User', 'name': 'u'}]}
+        await api.post(rbac, {'metadata': meta} | bound)
+        await api.get(rbac)
+        assert 'unsafe-delete' in (await (await world.user('u')).delete(f'{path}/a?{force}')).text
+        asked = ('a', f's?{force}', f'a?{force}&dryRun=All', f'a?{force}', f'a?{force}')
+        assert [(await api.delete(f'{path}/{query}')).status for query in asked] == [500, 409, 200, 200, 404]
+        assert (await api.post(path, {'metadata': {'name': 'a'}})).status == 201
+        assert [item['metadata']['name'] for item in (await api.get(path)).json['items']] == ['a', 's']
+
+
 async def test_key_rotation_reencrypts_values_so_that_old_keys_can_be_removed(inner: Any) -> None:
     await EncryptedStorage(inner, Sealer(ONE)).create(KEY, b'a')
     await inner.create('/registry/secrets/default/clear', b'b')
