@@ -35,6 +35,14 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
         ('', 'prefix part must be no more than 253 characters', 'prefix part must be no more than 253 bytes'),
         (_OF_LABEL_VALUES, 'must be no more than 63 characters', 'must be no more than 63 bytes'),
     ),
+    'a refused resize names its gate': (
+        (
+            r'^\[]$',
+            'pods with pod-level resources cannot be resized',
+            'resize of pods with pod-level resources is forbidden when '
+            'InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled',
+        ),
+    ),
     'errors match declarative validation': (('resizePolicy$', 'when `restartPolicy`', 'when pod `restartPolicy`'),),
     'more errors match declarative validation': (
         ('^roleRef$', 'cannot change roleRef', 'field is immutable'),

@@ -52,7 +52,7 @@ _RESIZED: Obj = {'*': {'f:resources': {}, 'f:resizePolicy': {}}}
 CONTAINER_RESOURCES = Part(
     _copy_resources,
     pod_resize,
-    fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED}},
+    fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED, 'f:resources': {}}},
     takes_gates=True,
 )
 NAMESPACE_FINALIZERS = Part(_copy_finalizers, _validate_namespace, counts_generation=False, takes_gates=True)

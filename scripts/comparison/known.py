@@ -35,6 +35,7 @@ KNOWN = (
         there=r'Update .*: (rules|ports|endpoints|devices|requests)$',
         sent=r'(rules|ports|endpoints|devices|requests)":\[\]',
     ),
+    Known("A MutatingAdmissionPolicy's object literals", there=r'^422 spec.mutations[^|]*must evaluate to [^|]*$'),
     Known('The `fieldRef` of a warning', there=r'^422 [^|]*fieldRef: [^|]*invalid JSONPath[^|]*$'),
 )
 

@@ -21,6 +21,10 @@ _SUFFIX = '[bcdfghjklmnpqrstvwxz2456789]{5}(?![a-z0-9])'
 _GENERATE_NAME = re.compile(r'generateName"?: ?"?([^"\n]+)')
 _OPAQUE = frozenset({'resourceVersion', 'continue', 'token'})
 _PORTS = frozenset({'nodePort', 'healthCheckNodePort'})
+_OPENSHIFT_SOURCE = {
+    'configMap': {'name': 'openshift-service-ca.crt', 'items': [{'key': 'service-ca.crt', 'path': 'service-ca.crt'}]}
+}
+"""What OpenShift's build of kube-apiserver adds to every pod's token volume."""
 RECENT = timedelta(days=2)
 
 
@@ -39,7 +43,7 @@ class Mask:
         if isinstance(value, list):
             if key == 'columnDefinitions':  # upstream's descriptions are not ours to copy
                 return [{k: v for k, v in column.items() if k != 'description'} for column in value]
-            return [self(item, key) for item in value]
+            return [self(item, key) for item in value if item != _OPENSHIFT_SOURCE]
         if isinstance(value, str):
             if key in _OPAQUE and value:
                 return f'<{key}>'

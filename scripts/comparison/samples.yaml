@@ -130,7 +130,7 @@ definitions:
   AllocationResult: [{devices: {results: [*result]}}]
   DeviceAttribute: [{string: a}, {int: 1}, {bool: true}, {version: 1.0.0}]
   DeviceTaint: [{key: a, effect: NoSchedule}]
-  Mutation: [&mutation {patchType: JSONPatch, jsonPatch: {expression: '[]'}},
+  Mutation: [&mutation {patchType: JSONPatch, jsonPatch: {expression: '[JSONPatch{op: "remove", path: "/a"}]'}},
              {patchType: ApplyConfiguration, applyConfiguration: {expression: 'Object{}'}}]
 
 # Valid objects of each kind, without apiVersion and kind. The name is "twin" unless one is given.

@@ -33,7 +33,9 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
             kind = mutation['patchType']
             kind.choice(*PATCHES)
             for name, key in PATCHES.items():
-                if name == kind.value:
+                if name == kind.value and key not in mutation:
+                    mutation[key].required(f'must be specified when patchType is {name}')
+                elif name == kind.value:
                     expressions.require(mutation[key]['expression'])
                 elif kind.value in PATCHES and key in mutation:
                     mutation[key].invalid(f'must not be specified when patchType is {kind.value}')

@@ -25,6 +25,8 @@ def check_restarts(container: Field, *, init: bool) -> None:
         return
     if not policy.given:
         policy.required('must specify restartPolicy when restart rules are used')
+        if init:
+            return
     policy.one_of('Always', 'Never', 'OnFailure')
     _at_most(rules, RULES_MAX)
     for rule in rules:

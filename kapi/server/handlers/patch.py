@@ -110,7 +110,8 @@ class _Patch:
     def _patched(self, old: Obj, body: Any) -> Obj:
         try:
             if self.media == JSON_PATCH:
-                return patches.json_patch(old, body)
+                refuses = self.ctx.server.gates.is_open('a JSON patch cannot replace the object by a scalar')
+                return patches.json_patch(old, body, keeps_root=not refuses)
             if self.media == MERGE_PATCH:
                 return dict(patches.merge_patch(old, body))
             new = patches.strategic_merge_patch(old, body, self.ctx.server.schemas.node(self.kind.resource))

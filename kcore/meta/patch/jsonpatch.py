@@ -19,10 +19,11 @@ REJECTED = 'the server rejected our request due to an error in our request'
 _INDEX = re.compile(r'[+-]?[0-9]{1,18}')
 
 
-def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]]) -> Obj:
+def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]], *, keeps_root: bool = True) -> Obj:
     """RFC 6902 with upstream's leniency. Raises PatchError.
 
     A missing key or `value` reads as null, `replace` adds a missing key, and a negative index counts from the end.
+    With `keeps_root`, replacing the whole document by a scalar does nothing.
     """
     if not isinstance(operations, list) or not all(isinstance(o, dict | None) for o in operations):
         raise BadPatch('a JSON patch must be a list of operations')
@@ -31,7 +32,7 @@ def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]]) -> Obj:
             f'The allowed maximum operations in a JSON patch is {MAX_JSON_PATCH_OPERATIONS}, got {len(operations)}'
         )
     try:
-        document = _Document(orjson.loads(orjson.dumps(obj)))
+        document = _Document(orjson.loads(orjson.dumps(obj)), keeps_root=keeps_root)
         for operation in orjson.loads(orjson.dumps(operations)):
             document.perform(operation or {})
         orjson.dumps(document.root)
@@ -45,8 +46,9 @@ def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]]) -> Obj:
 class _Document:
     """What a JSON patch changes in place. The private methods raise LookupError for a path that is not there."""
 
-    def __init__(self, root: Any) -> None:
+    def __init__(self, root: Any, *, keeps_root: bool) -> None:
         self.root = root
+        self._keeps_root = keeps_root
         self._copied = 0
 
     def perform(self, operation: Obj) -> None:
@@ -59,7 +61,7 @@ class _Document:
                 case 'remove':
                     self._remove(path)
                 case 'replace' if not path and path is not None:
-                    self.root = value if isinstance(value, dict | list) else self.root
+                    self.root = value if isinstance(value, dict | list) or not self._keeps_root else self.root
                 case 'replace':
                     parent, key = self._place(path)
                     parent[key] = value

@@ -125,7 +125,7 @@ async def test_a_policy_without_mutations_or_with_a_broken_one_is_not_accepted(a
     path = f'{GROUP}/mutatingadmissionpolicies'
     match = {'resourceRules': [rule('configmaps')]}
     for mutations, field in (([], 'spec.mutations'), ([apply('Object{')], 'spec.mutations[0].applyConfiguration'),
-                             ([{'patchType': 'JSONPatch'}], 'spec.mutations[0].jsonPatch.expression'),
+                             ([{'patchType': 'JSONPatch'}], 'spec.mutations[0].jsonPatch: Required'),
                              ([{'patchType': 'x'}], 'spec.mutations[0].patchType')):  # fmt: skip
         body = {'metadata': {'name': 'x'}, 'spec': {'matchConstraints': match, 'mutations': mutations}}
         refused = await api.post(path, body)

@@ -96,6 +96,21 @@ async def test_a_put_of_a_missing_object_with_a_uid(serve: Any, release: str, co
         assert (await api.put('/api/v1/namespaces/default/endpoints/a', body)).status == 409
 
 
+@pytest.mark.parametrize(('release', 'code'), [('1.34', 200), ('1.35', 422)])
+async def test_a_json_patch_that_makes_a_scalar_of_the_object(serve: Any, release: str, code: int) -> None:
+    async with serve(kubernetes_version=release) as world:
+        api, patch = await world.user('admin', 'system:masters'), [{'op': 'replace', 'path': '', 'value': 'a'}]
+        assert (await api.patch('/api/v1/namespaces/default', patch, 'json-patch')).status == code
+
+
+async def test_a_resize_owns_the_resources_of_the_pod(api: Any) -> None:
+    spec = {'resources': {'limits': {'cpu': '1'}}, 'containers': [CONTAINER]}
+    await api.post(PODS, {'metadata': {'name': 'p'}, 'spec': spec})
+    resized = await api.patch(f'{PODS}/p/resize', {'spec': {'resources': {'limits': {'cpu': '2'}}}})
+    owned = [entry['fieldsV1'] for entry in resized.json['metadata']['managedFields'] if 'subresource' in entry]
+    assert owned == [{'f:spec': {'f:resources': {'f:limits': {'f:cpu': {}}}}}]
+
+
 @pytest.mark.parametrize('opened', [True, False])
 async def test_pod_level_resources_need_their_gate(serve: Any, opened: bool) -> None:
     async with serve(kubernetes_version='1.33', feature_gates=f'PodLevelResources={opened}') as world:
