@@ -39,7 +39,8 @@ class Catalog:
         exact = [k for k in called if rest in ('', k.resource.group, f'{k.resource.version}.{k.resource.group}')]
         loose = [k for k in called if rest == k.resource.api_version or k.resource.group.startswith(rest)]
         if not exact and not loose:
-            raise CliError(f'the server doesn\'t have a resource type "{wanted}"')
+            group = f' in group "{rest}"' if rest else ''
+            raise CliError(f'the server doesn\'t have a resource type "{wanted}"{group}')
         return (exact or loose)[0]
 
     def find_kind(self, api_version: str, kind: str) -> Known | None:

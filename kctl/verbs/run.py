@@ -40,8 +40,6 @@ def command(session: Session, name: str, args: tuple[str, ...], **options: Any) 
         raise CliError(
             '`run` with -i, -t, --attach or --rm is for kubectl; `kctl logs -f` and `kctl exec -it` follow a pod'
         )
-    if not name:
-        raise CliError('name must be specified')
     if not options['image']:
         raise CliError('--image is required')
     create(session, writing.Writer(session, options, 'kctl-run'), makers.pod(name, args, options))
