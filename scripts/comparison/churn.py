@@ -52,6 +52,7 @@ def main(arguments: list[str]) -> int:
     chosen = [s for s in play.SCENARIOS if not (s.alone or (args.short and s.slow))]
     random.Random(1).shuffle(chosen)
     with both(args.bin) as sides:
+        chosen = [s for s in chosen if s.runs_with(sides[0].gates)]
         played, stalled = asyncio.run(_churn(sides, chosen, args.seconds))
         for side in sides:
             side.check()
@@ -107,7 +108,9 @@ async def _churn(
                 stalled[scenario.name, ('on either' if here else 'there') if there else 'here', here or there] += 1
 
     async with contextlib.AsyncExitStack() as stack:
-        clients = (Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides)
+        clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]
+        for side, client in zip(sides, clients, strict=True):
+            client.release.set(side.gates)
         clusters = [play.Side(await stack.enter_async_context(client)) for client in clients]
         for side, cluster in zip(sides, clusters, strict=True):
             await stack.enter_async_context(serving(cluster.client, *side.authority.ensure(Leaf('metrics', 'metrics'))))

@@ -34,11 +34,13 @@ def main(arguments: list[str]) -> int:
     parser.add_argument('--calibrate', action='store_true', help='compare two real control planes')
     parser.add_argument('--at-least', type=float, default=99, metavar='PERCENT', help='needed for exit code 0 (99)')
     parser.add_argument('--save', type=Path, metavar='FILE', help='write the objects that differ as JSON')
+    parser.add_argument('--feature-gates', default='', metavar='A=true,…', help='gates for both control planes')
     args = parser.parse_args(arguments)
     chosen = [s for s in SCENARIOS if re.search('|'.join(args.patterns), s.name)]
-    if not (chosen := [s for s in chosen if not (args.short and (s.alone or s.slow))]):
-        raise SetupError('no scenario matches')
-    with both(args.bin, calibrate=args.calibrate) as (real, ours):
+    chosen = [s for s in chosen if not (args.short and (s.alone or s.slow))]
+    with both(args.bin, calibrate=args.calibrate, gates=args.feature_gates.split(',')) as (real, ours):
+        if not (chosen := [s for s in chosen if s.runs_with(real.gates)]):
+            raise SetupError(f'no scenario matches on Kubernetes {real.gates.release}')
         _start_real(real)
         (_start_real if args.calibrate else _start_ours)(ours)
         outcomes = asyncio.run(_perform([real, ours], chosen))
@@ -51,7 +53,14 @@ def main(arguments: list[str]) -> int:
 
 def _start_real(side: Side) -> None:
     authority = side.authority.file
-    common = ('--kubeconfig', side.kubeconfig, '--secure-port=0', '--leader-elect=false', '--kube-api-qps=1000')
+    common: tuple[str | Path, ...] = (
+        '--kubeconfig',
+        side.kubeconfig,
+        '--secure-port=0',
+        '--leader-elect=false',
+        '--kube-api-qps=1000',
+    )
+    common += tuple(f'--feature-gates={setting}' for setting in side.gates.settings)
     side.start('scheduler', side.program('kube-scheduler'), *common)
     side.start(
         'manager', side.program('kube-controller-manager'), *common, '--root-ca-file', authority,
@@ -75,6 +84,7 @@ async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario]) -> list
     async with AsyncExitStack() as stack:
         clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]
         for side, client in zip(sides, clients, strict=True):
+            client.release.set(side.gates)
             await stack.enter_async_context(client)
             await stack.enter_async_context(serving(client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
         performance = asyncio.ensure_future(perform(clients, scenarios))

@@ -13,7 +13,8 @@ from kclient.errors import ApiError
 from kclient.informer import Informer
 from kclient.model import Propagation
 from kcontrol import kinds
-from kcore.meta import gvk
+from kcore.features.gates import Gates
+from kcore.meta import devices, gvk
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, get_condition, get_path, is_pod_ready, labels_of, name_of, namespace_of
 from scripts.comparison.scenarios.kubelet import HOST, Kubelet
@@ -32,6 +33,15 @@ KINDS = {
         kinds.CLUSTERROLES, Resource('scheduling.k8s.io', 'v1', 'priorityclasses', 'PriorityClass', namespaced=False),
     )
 }  # fmt: skip
+DEVICE_KINDS = {
+    resource.kind: resource
+    for resource in (
+        devices.DEVICECLASSES,
+        devices.RESOURCESLICES,
+        devices.RESOURCECLAIMS,
+        devices.RESOURCECLAIMTEMPLATES,
+    )
+}
 _HASH_LABELS = ('pod-template-hash', 'controller-revision-hash', 'controller.kubernetes.io/hash')
 
 
@@ -47,13 +57,19 @@ class Scenario:
     """Whether the scenario runs alone on its own nodes, because it changes nodes or counts on their room."""
     slow: bool
     """Whether the scenario waits for one of upstream's timers."""
+    gate: str = ''
+
+    def runs_with(self, gates: Gates) -> bool:
+        return not self.gate or gates.is_open(self.gate)
 
 
 SCENARIOS: list[Scenario] = []
 
 
-def scenario(*, alone: bool = False, slow: bool = False) -> Callable[[Callable[[Play], Awaitable[None]]], None]:
-    return lambda steps: SCENARIOS.append(Scenario(steps.__name__, steps, alone, slow))
+def scenario(
+    *, alone: bool = False, slow: bool = False, gate: str = ''
+) -> Callable[[Callable[[Play], Awaitable[None]]], None]:
+    return lambda steps: SCENARIOS.append(Scenario(steps.__name__, steps, alone, slow, gate))
 
 
 def _by_scenario(obj: Obj) -> Iterator[str]:
@@ -68,7 +84,8 @@ class Side:
 
     def __init__(self, client: Client) -> None:
         self.client, self.kubelet = client, Kubelet(client)
-        self.informers = {kind: Informer(client, r, indexers={'scenario': _by_scenario}) for kind, r in KINDS.items()}
+        served = KINDS | (DEVICE_KINDS if client.release.gates.is_open('DynamicResourceAllocation') else {})
+        self.informers = {kind: Informer(client, r, indexers={'scenario': _by_scenario}) for kind, r in served.items()}
         self.hashes: dict[str, dict[str, str]] = {}
         """By namespace: each template hash, and its number in the order of appearance."""
         for kind in ('ReplicaSet', 'ControllerRevision'):
@@ -90,7 +107,7 @@ class Play:
         self._recorded: tuple[list[Obj], Record] = [], {}
 
     def record(self) -> Record:
-        objects = [*(obj for kind in KINDS for obj in self.all(kind)), *self._answers]
+        objects = [*(obj for kind in self._side.informers for obj in self.all(kind)), *self._answers]
         if objects != self._recorded[0]:
             names = {self.namespace: 'NS', **self._side.hashes.get(self.namespace, {})}
             self._recorded = objects, record(objects, names)
@@ -112,7 +129,8 @@ class Play:
 
     def _locate(self, target: str) -> tuple[Resource, str, str | None]:
         kind, name = target.split('/')
-        return KINDS[kind], name, self.namespace if KINDS[kind].namespaced else None
+        resource = self._side.informers[kind].resource
+        return resource, name, self.namespace if resource.namespaced else None
 
     # --- writing
 

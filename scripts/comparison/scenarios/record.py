@@ -19,6 +19,7 @@ Record = dict[str, list[Obj]]
 """Masked objects by title. Objects with generated names share a title."""
 
 _TEXTS = {
+    'PEM': r'^LS0tLS1CRUdJT[A-Za-z0-9+/=]+',  # in base64
     'UID': r'[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}',
     'TIME': r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z',
     'ADDRESS': r'\b(10|127)\.\d+\.\d+\.\d+',
@@ -29,7 +30,7 @@ _TEXTS = {
 _PATTERNS = [(re.compile(pattern), mask) for mask, pattern in _TEXTS.items()]
 _RIVALS = re.compile(r'(?<=multiple HPAs: \[)[^]]*')
 _DROPPED = {'resourceVersion', 'managedFields'}
-_OPAQUE = {'ca.crt', 'token', 'certificate', 'request', 'reportingInstance', 'nodePort', 'extra'}
+_OPAQUE = {'ca.crt', 'token', 'certificate', 'reportingInstance', 'nodePort', 'extra'}
 _UNORDERED = {'endpoints', 'subsets', 'addresses', 'notReadyAddresses', 'ports', 'taints'}
 _RACES = ('the object has been modified', 'Endpoints "', 'endpoints "')
 """Warnings that only say that a controller's cache was behind."""

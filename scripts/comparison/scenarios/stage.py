@@ -10,7 +10,17 @@ from dataclasses import dataclass, field
 from kclient.api import Client
 from kclient.errors import ApiError, NotFound
 from kcore.meta.objects import get_path, name_of
-from scripts.comparison.scenarios import autoscalers, batch, cluster, deployments, network, ordered, scheduling, storage  # noqa: F401
+from scripts.comparison.scenarios import (  # noqa: F401
+    autoscalers,
+    batch,
+    cluster,
+    deployments,
+    devices,
+    network,
+    ordered,
+    scheduling,
+    storage,
+)
 from scripts.comparison.scenarios.play import SCENARIOS, Play, Scenario, Side, Stalled
 from scripts.comparison.scenarios.record import Record
 
