@@ -13,7 +13,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import Obj, set_condition, spec_of
+from kcore.meta.objects import Obj, get_condition, set_condition, spec_of
 
 BINDINGS = Kind(Resource('', 'v1', 'bindings', 'Binding'))
 
@@ -48,6 +48,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
 
     async def transform(pod: Obj) -> Obj:
         _check(pod, binding, name)
+        (get_condition(pod, 'PodScheduled') or {}).pop('observedGeneration', None)  # upstream replaces the condition
         pod['spec']['nodeName'] = target['name']
         for field in copied:
             if given := binding['metadata'].get(field):
