@@ -27,5 +27,9 @@ def should_restart(spec: Obj, container: Obj, exit_code: int) -> bool:
 
 def can_restart_all(spec: Obj) -> bool:
     """Whether a container has a rule that restarts all containers of the pod."""
-    containers = (*(spec.get('initContainers') or ()), *(spec.get('containers') or ()))
-    return any(rule.get('action') == RESTART_ALL for c in containers for rule in c.get('restartPolicyRules') or ())
+    for kind in ('initContainers', 'containers'):  # loops are quicker than `any`, and the scheduler asks for each pod
+        for container in spec.get(kind) or ():
+            for rule in container.get('restartPolicyRules') or ():
+                if rule.get('action') == RESTART_ALL:
+                    return True
+    return False

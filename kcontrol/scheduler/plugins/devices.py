@@ -27,36 +27,42 @@ def plugin(looks: float = LOOKS_MAX) -> Plugin:
     """The DynamicResources plugin. `looks` limits the search on one node."""
 
     def check_devices(pod: PodInfo, cache: Cache) -> Filter | str | None:
-        needs = cache.devices.needs(pod, looks) if pod.wants_devices else None
-        if not isinstance(needs, Needs):
-            return needs
-        everywhere = cache.table.all
-        if needs.leftovers:
-            return Filter({LEFTOVER: everywhere})
-        away = reduce(or_, (out_of_reach(claim, cache) for claim in needs.allocated), 0)
+        return _filter(cache.devices.needs(pod, looks), cache) if pod.wants_devices else None
 
-        def check(node: NodeInfo) -> Rejection | None:
-            outcome = needs.outcome(node)
-            return _rejection(outcome) if outcome.refusal else UNAVAILABLE if away >> node.slot & 1 else None
+    def prefer(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
+        return _scores(cache.devices.needs(pod, looks), cache, nodes) if pod.wants_devices else None
 
-        known = sum(needs.outcomes.values())
-        rejected = {_rejection(outcome): nodes for outcome, nodes in needs.outcomes.items() if outcome.refusal}
-        return Filter(rejected | {UNAVAILABLE: away & known}, check, undecided=everywhere ^ known)
+    return Plugin(NAME, check_devices, prefer, weight=2, hints=_HINTS)
 
-    def prefer_early_alternatives(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
-        if not pod.wants_devices or not cache.gates.is_open('nodes are scored by their device alternatives'):
-            return None
-        if not isinstance(needs := cache.devices.needs(pod, looks), Needs):
-            return None
-        base = needs.settled_score
-        sums = regroup(
-            {one: both for one, known in needs.outcomes.items() if (both := known & nodes)},
-            lambda one: base + one.score,
-        )
-        most = max(sums, default=0)
-        return regroup(sums, lambda total: MAX_SCORE * total // most) if most else None
 
-    return Plugin(NAME, check_devices, prefer_early_alternatives, weight=2, hints=_HINTS)
+def _filter(needs: Needs | str | None, cache: Cache) -> Filter | str | None:
+    if not isinstance(needs, Needs):
+        return needs
+    everywhere = cache.table.all
+    if needs.leftovers:
+        return Filter({LEFTOVER: everywhere})
+    away = reduce(or_, (out_of_reach(claim, cache) for claim in needs.allocated), 0)
+
+    def check(node: NodeInfo) -> Rejection | None:
+        outcome = needs.outcome(node)
+        return _rejection(outcome) if outcome.refusal else UNAVAILABLE if away >> node.slot & 1 else None
+
+    known = sum(needs.outcomes.values())
+    rejected = {_rejection(outcome): nodes for outcome, nodes in needs.outcomes.items() if outcome.refusal}
+    return Filter(rejected | {UNAVAILABLE: away & known}, check, undecided=everywhere ^ known)
+
+
+def _scores(needs: Needs | str | None, cache: Cache, nodes: NodeSet) -> Scores | None:
+    """Score highest the nodes that serve the earliest alternatives of the requests."""
+    if not isinstance(needs, Needs) or not cache.gates.is_open('nodes are scored by their device alternatives'):
+        return None
+    base = needs.settled_score
+    sums = regroup(
+        {one: both for one, known in needs.outcomes.items() if (both := known & nodes)},
+        lambda one: base + one.score,
+    )
+    most = max(sums, default=0)
+    return regroup(sums, lambda total: MAX_SCORE * total // most) if most else None
 
 
 def _rejection(outcome: Outcome) -> Rejection:
