@@ -114,6 +114,8 @@ class Devices:
         claims, backed = self.claims_of(pod), self.backed(pod)
         if claims is None:
             return 'waiting for the resource claims of the pod'
+        if not self.gates.is_open('DRASchedulerFilterTimeout'):
+            looks = math.inf
         try:
             return Needs(self, pod, claims, backed, looks) if claims or backed else None
         except ClassMissing as e:

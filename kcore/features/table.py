@@ -59,7 +59,7 @@ GATES = {
     'DRAPrioritizedList': Gate(34, (34, 36)),
     'DRAResourceClaimDeviceStatus': Gate(0),
     'DRAResourceClaimGranularStatusAuthorization': Gate(36, (36, None)),
-    'DRASchedulerFilterTimeout': Gate(34),
+    'DRASchedulerFilterTimeout': Gate(34, (34, None)),
     'DynamicResourceAllocation': Gate(34, (34, 34)),
     'EmptyDirVolumeMode': Gate(None),
     'EnvFiles': Gate(35, (35, None)),

@@ -53,10 +53,10 @@ def make_pod(name: str, *, cpu: str = '', memory: str = '', labels: Obj | None =
 class Bench:
     """A scheduler core with its clock and a record of its decisions."""
 
-    def __init__(self, seed: int = 1, release: str = '') -> None:
+    def __init__(self, seed: int = 1, release: str = '', gates: tuple[str, ...] = ()) -> None:
         self.now = 1_000.0
         self._profiles = dict(DEFAULT_POLICY.profiles)
-        self.core = Core(Policy(self._profiles), random.Random(seed), lambda: self.now, gates=gates_of(release))
+        self.core = Core(Policy(self._profiles), random.Random(seed), lambda: self.now, gates=gates_of(release, gates))
 
     def configure(self, text: str) -> None:
         """Use the profiles of a configuration, which is given without its head."""

@@ -15,9 +15,9 @@ NOT_HELPFUL = 'preemption: 0/2 nodes are available: 2 Preemption is not helpful 
 
 
 class DeviceBench(Bench):
-    def __init__(self, release='', **nodes):
+    def __init__(self, release='', gates=(), **nodes):
         """`nodes` gives the devices of each node."""
-        super().__init__(release=release)
+        super().__init__(release=release, gates=gates)
         self.claims = {}
         self.core.devices_changed('class', None, device_class(extendedResourceName='x.io/gpu'))
         for name, own in nodes.items():
@@ -149,6 +149,13 @@ def test_each_attempt_for_a_hard_claim_is_short_and_goes_on_where_the_last_one_e
     bench.core.devices_changed('slice', device_slice(gpus(32), 'n1'), easy)
     bench.now += 10
     assert bench.core.next().pod.node == 'n1'
+
+
+@pytest.mark.parametrize(('bounded', 'reason'), [('true', 'timed out trying'), ('false', 'cannot allocate all')])
+def test_the_search_has_no_limit_while_its_gate_is_closed(bounded, reason):
+    bench = DeviceBench(gates=(f'DRASchedulerFilterTimeout={bounded}',), n=gpus(11))
+    bench.configure('profiles: [{pluginConfig: [{name: DynamicResources, args: {filterTimeout: 10ms}}]}]')
+    assert reason in bench.ask(HARD).message
 
 
 def test_replicas_fill_many_nodes_with_two_searches_each(monkeypatch):

@@ -36,7 +36,8 @@ async def holders(cluster):
 
 
 async def said(cluster):
-    return [e['message'] for e in await cluster.list('events') if e['reason'] == 'FailedScheduling']
+    failures = [e for e in await cluster.list('events') if e['reason'] == 'FailedScheduling']
+    return [e['message'] for e in sorted(failures, key=lambda e: e['eventTime'])]
 
 
 async def test_a_device_is_not_given_again_while_the_answer_to_its_allocation_is_lost(cluster):
