@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import heapq
 import random
-import uuid
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Literal, NamedTuple
@@ -16,7 +15,7 @@ from typing import Literal, NamedTuple
 from kclient.store import Store
 from kcontrol.scheduler.attempt import Attempt
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.devices import Needs, Use
+from kcontrol.scheduler.devices import Use
 from kcontrol.scheduler.failure import ERROR, Failure, failure_of
 from kcontrol.scheduler.framework import Happening, Hint, Policy, always
 from kcontrol.scheduler.nodeinfo import NodeInfo, parse_node
@@ -117,15 +116,13 @@ class Core:
         self._deadlines: list[tuple[float, str]] = []
         """A heap of the deadlines in `_unsettled`, with their uids. It may hold outdated entries."""
         self._settled: deque[Bind | Failure] = deque()
-        self._uses: dict[str, tuple[Use, ...]] = {}
-        """The ResourceClaims of placed pods for which no `Bind` was made yet."""
 
     def next(self) -> Decision | None:
         """Decide about one pod; None when no pod is ready."""
         now = self._now()
         while (expiry := self.cache.next_expiry()) and expiry[1] <= now:
             self.unbound(self.cache.pods[expiry[0]])
-        while (deadline := self._next_deadline()) and deadline[1] <= now:
+        while (deadline := _next_deadline(self._deadlines, self._unsettled)) and deadline[1] <= now:
             self.volumes_refused(deadline[0], 'context deadline exceeded')
         if self._settled:
             return self._settled.popleft()
@@ -134,14 +131,6 @@ class Core:
             if not waits or (hints := devices.waits_for(pod, self.cache)) is None:
                 return self._decide(pod)
             self.queue.hold(pod.uid, hints)
-        return None
-
-    def _next_deadline(self) -> tuple[PodInfo, float] | None:
-        while self._deadlines:
-            until, uid = self._deadlines[0]
-            if (waiting := self._unsettled.get(uid)) and waiting[1] == until:
-                return waiting
-            heapq.heappop(self._deadlines)
         return None
 
     def attempt(self, pod: PodInfo) -> Attempt:
@@ -161,18 +150,11 @@ class Core:
             self._reserve(pod.uid, None)
         self._happened(Happening.POD_ADD, chosen)
         if devices.NAME in attempt.filters:
-            self._choose_devices(chosen)
+            self.cache.devices.choose(chosen, self._rng)
         return self._bind_volumes(chosen) if volumes.NAME in attempt.filters else self._bind(chosen)
 
-    def _choose_devices(self, pod: PodInfo) -> None:
-        needs = self.cache.devices.needs(pod)
-        assert isinstance(needs, Needs), f'{pod.key} was placed, although {needs}'
-        uses = needs.on(self.cache.nodes[pod.node], lambda: str(uuid.UUID(int=self._rng.getrandbits(128), version=4)))
-        self.cache.devices.hold(uses, 1)
-        self._uses[pod.uid] = uses
-
     def _bind(self, pod: PodInfo) -> Bind:
-        return Bind(pod, self._uses.pop(pod.uid, ()))
+        return Bind(pod, self.cache.devices.chosen.pop(pod.uid, ()))
 
     def _fail(self, attempt: Attempt) -> Failure:
         pod, profile = attempt.pod, attempt.profile
@@ -221,7 +203,8 @@ class Core:
         """Seconds until `next` may have work by the passing of time alone; None: only an event brings work."""
         if self._settled:
             return 0.0
-        due = [found[1] for found in (self.cache.next_expiry(), self._next_deadline()) if found]
+        ends = self.cache.next_expiry(), _next_deadline(self._deadlines, self._unsettled)
+        due = [found[1] for found in ends if found]
         if (queued := self.queue.next_due()) is not None:
             due.append(queued)
         return max(0.0, min(due) - self._now()) if due else None
@@ -392,7 +375,7 @@ class Core:
         if waiting := self._unsettled.pop(uid, None):
             self.cache.volumes.forget(waiting[0])
             self._happened(Happening.STORAGE)
-            self.devices_settled(self._uses.pop(uid, ()))
+            self.devices_settled(self.cache.devices.chosen.pop(uid, ()))
 
     def budget_changed(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None:
@@ -403,6 +386,18 @@ class Core:
     def _happened(self, what: Happening, subject: object = None) -> None:
         if self.queue.happened(what, subject):
             self._wake()
+
+
+def _next_deadline(
+    heap: list[tuple[float, str]], unsettled: dict[str, tuple[PodInfo, float]]
+) -> tuple[PodInfo, float] | None:
+    """The unsettled pod whose deadline is first. Outdated entries before it leave the heap."""
+    while heap:
+        until, uid = heap[0]
+        if (waiting := unsettled.get(uid)) and waiting[1] == until:
+            return waiting
+        heapq.heappop(heap)
+    return None
 
 
 def _store(known: Store, old: Obj | None, new: Obj | None) -> None:

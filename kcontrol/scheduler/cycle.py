@@ -15,7 +15,6 @@ from typing import Literal, NoReturn
 import structlog
 
 from kclient.api import Client
-from kclient.causes import caused_by
 from kclient.errors import ApiError, Conflict, Forbidden, NotFound, ServerFailed, Timeout, TooManyRequests, Unavailable
 from kclient.events import EventRecorder, Pace
 from kclient.informer import Informer, strip_managed_fields
@@ -42,10 +41,10 @@ from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.queue import Place
+from kcontrol.scheduler.reporter import Reporter
 from kcontrol.scheduler.reserver import Refused, Reserver
 from kcontrol.volumes import SELECTED_NODE, reservation
 from kcore.backoff import Backoff
-from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES
 from kcore.meta.gvk import (
@@ -61,8 +60,7 @@ from kcore.meta.gvk import (
     VOLUMEATTACHMENTS,
     Resource,
 )
-from kcore.meta.objects import Obj, annotations_of, get_condition, key_of, name_of, namespace_of, spec_of, status_of
-from kcore.meta.times import format_time
+from kcore.meta.objects import Obj, annotations_of, name_of, namespace_of, spec_of
 from kcore.tasks import start, start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol.scheduler')
@@ -136,6 +134,7 @@ class Scheduler:
             )
             for name in policy.profiles
         }
+        self._reporter = Reporter(client, env, self.core, self._recorders, self._reserver)
         self._writes: asyncio.Queue[Decision] = asyncio.Queue(WRITES_WAITING_MAX)
 
     async def run(self) -> NoReturn:
@@ -271,11 +270,11 @@ class Scheduler:
                 case BindVolumes():
                     await self._bind_volumes(decision)
                 case Failure():
-                    await self._report(decision)
+                    await self._reporter.report(decision)
 
     async def _bind_with_devices(self, pod: PodInfo, uses: Sequence[Use]) -> None:
         try:
-            claims = await self._reserver.reserve(pod, uses, partial(self._expect, pod))
+            claims = await self._reserver.reserve(pod, uses, partial(self._reporter.expect, pod))
             if self._reserver.is_late(claims):
                 text, recorder = (
                     f'waiting for binding conditions for device on node {pod.node}',
@@ -287,11 +286,6 @@ class Scheduler:
             self.core.devices_refused(pod, str(e))
         else:
             await self._bind(pod, claims)
-
-    async def _expect(self, pod: PodInfo) -> None:
-        """Tell others, such as an autoscaler, the node of a pod whose binding has to wait. Source: KEP-5278."""
-        if self.gates.is_open('NominatedNodeNameForExpectation'):
-            await self._patch_status(pod, {'nominatedNodeName': pod.node})
 
     async def _bind(self, pod: PodInfo, claims: Sequence[Obj] = ()) -> None:
         meta = {'namespace': pod.namespace, 'name': pod.name, 'uid': pod.uid}
@@ -309,7 +303,7 @@ class Scheduler:
         except ApiError as e:
             await self._reserver.unreserve(pod, claims)
             self.core.unbound(pod)
-            self._failed(pod, f'running Bind plugin "DefaultBinder": {e}')
+            self._reporter.failed(pod, f'running Bind plugin "DefaultBinder": {e}')
             return
         self.core.bound(pod)
         self._pace.bound_at = self._env.clock.monotonic()
@@ -318,16 +312,13 @@ class Scheduler:
             pod.obj, 'Normal', 'Scheduled', f'Successfully assigned {pod.key} to {pod.node}', action='Binding'
         )
 
-    def _failed(self, pod: PodInfo, message: str) -> None:
-        self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', message, action='Scheduling')
-
     async def _bind_volumes(self, decision: BindVolumes) -> None:
         """Write the choices for a pod's claims, on the versions that the decision saw.
 
         The binder and provisioners do the rest.
         """
         pod, choice = decision
-        await self._expect(pod)
+        await self._reporter.expect(pod)
         try:
             for volume, claim in choice.bind:
                 await self._change(PERSISTENTVOLUMES, volume, reservation(volume, claim))
@@ -368,87 +359,3 @@ class Scheduler:
                 await self._reserver.unreserve(pod, () if node else claims)
                 self.core.unbound(pod)
             return node == pod.node
-
-    async def _report(self, failure: Failure) -> None:
-        """Evict the victims, clear outranked nominations, and say in the pod's status and an Event why it waits."""
-        pod = failure.pod
-        verdicts = self.core.new_verdicts(pod)
-        with caused_by(Cause(controller='scheduler', object=reference(PODS, pod.key))):
-            for victim in failure.victims:
-                await self._evict(victim, pod, failure.nominated)
-            if failure.released is not None:
-                await self._release(pod, failure.released)
-        for other in failure.outranked:
-            await self._patch_status(other, {'nominatedNodeName': None})
-        self._failed(pod, failure.message)
-        if (patch := self._status_patch(failure)) or verdicts:  # an empty patch delivers the verdicts alone
-            with caused_by(Cause(controller='scheduler', verdicts=verdicts)):
-                await self._patch_status(pod, patch)
-            log.info('pod unschedulable', object=pod.key, reason=failure.message)
-
-    async def _release(self, pod: PodInfo, claim: Obj) -> None:
-        try:
-            await self._reserver.release(pod, claim)
-        except (ApiError, Refused) as e:
-            log.warning('a claim was not released', object=key_of(claim), err=str(e))
-            self.core.retry(pod)
-
-    async def _patch_status(self, pod: PodInfo, patch: Obj) -> None:
-        body = {'status': patch, 'metadata': {'uid': pod.uid}}
-        try:
-            await self._client.patch(PODS, pod.name, body, pod.namespace, kind='strategic', subresource='status')
-        except NotFound:
-            return
-        except ApiError as e:
-            self.core.verdicts_lost(pod)
-            self.core.retry(pod)
-            log.warning('pod status not written', object=pod.key, err=str(e))
-
-    def _status_patch(self, failure: Failure) -> Obj:
-        """The patch that reports a failure in the pod's status; empty if the status says it already."""
-        pod = failure.pod
-        patch: Obj = {}
-        known = get_condition(pod.obj, 'PodScheduled') or {}
-        if (known.get('status'), known.get('message')) != ('False', failure.message):
-            now = format_time(self._env.clock.wall())
-            since = (known.get('status') == 'False' and known.get('lastTransitionTime')) or now
-            patch['conditions'] = [{
-                'type': 'PodScheduled', 'status': 'False', 'reason': failure.reason, 'message': failure.message,
-                'lastProbeTime': None, 'lastTransitionTime': since, **self._observed(pod),
-            }]  # fmt: skip
-        expected = failure.was_placed and self.gates.is_open('NominatedNodeNameForExpectation')
-        if expected or failure.nominated != (status_of(pod.obj).get('nominatedNodeName') or ''):
-            patch['nominatedNodeName'] = failure.nominated or None
-        return patch
-
-    def _observed(self, pod: PodInfo) -> Obj:
-        generation = pod.obj['metadata'].get('generation')
-        return (
-            {'observedGeneration': generation}
-            if generation and self.gates.is_open('PodObservedGenerationTracking')
-            else {}
-        )
-
-    async def _evict(self, victim: PodInfo, pod: PodInfo, node: str) -> None:
-        condition = {
-            'type': 'DisruptionTarget', 'status': 'True', 'reason': 'PreemptionByScheduler',
-            'message': f'{pod.scheduler}: preempting to accommodate a higher priority pod',
-            'lastProbeTime': None, 'lastTransitionTime': format_time(self._env.clock.wall()), **self._observed(victim),
-        }  # fmt: skip
-        kinds = [*(c['type'] for c in status_of(victim.obj).get('conditions') or ()), condition['type']]
-        order = {'$setElementOrder/conditions': [{'type': kind} for kind in dict.fromkeys(kinds)]}  # the new one last
-        status = {'status': {'conditions': [condition], **order}, 'metadata': {'uid': victim.uid}}
-        try:
-            await self._client.patch(
-                PODS, victim.name, status, victim.namespace, kind='strategic', subresource='status'
-            )
-            await self._client.delete(PODS, victim.name, victim.namespace, uid=victim.uid)
-        except NotFound:
-            return  # its room is free, which the informer will show
-        except ApiError as e:
-            log.warning('preemption failed', object=victim.key, err=str(e))
-            self.core.retry(pod)
-            return
-        log.info('pod preempted', object=victim.key, node=node, by=pod.key)
-        text, recorder = f'Preempted by pod {pod.uid} on node {node}', self._recorders[pod.scheduler]
-        recorder.event(victim.obj, 'Normal', 'Preempted', text, action='Preempting', related=pod.obj)

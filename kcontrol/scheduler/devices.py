@@ -8,6 +8,8 @@ Source: pkg/scheduler/framework/plugins/dynamicresources.
 from __future__ import annotations
 
 import math
+import random
+import uuid
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from typing import NamedTuple
@@ -81,6 +83,8 @@ class Devices:
         """Set while the informers have not shown everything. A pod that needs them calls it, and waits."""
         self.expired: set[str] = set()
         """The keys of allocated claims whose binding conditions were not met in time."""
+        self.chosen: dict[str, tuple[Use, ...]] = {}
+        """By uid, the claims of placed pods whose binding has not been handed to a writer yet."""
         self._by_resource: dict[str, str] | None = {}
         self._allocating: set[str] = set()
         self._memos: dict[bytes, dict[Outcome, NodeSet]] = {}
@@ -140,6 +144,14 @@ class Devices:
         for memo in self._memos.values():
             for outcome, known in memo.items():
                 memo[outcome] = without(known, stale)
+
+    def choose(self, pod: PodInfo, rng: random.Random) -> None:
+        """Allocate the claims of a pod on `pod.node`, which has passed the filter, and count the allocations."""
+        needs = self.needs(pod)
+        assert isinstance(needs, Needs), f'{pod.key} was placed, although {needs}'
+        uses = needs.on(self.table.by_name[pod.node], lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)))
+        self.chosen[pod.uid] = uses
+        self.hold(uses, 1)
 
     def hold(self, uses: Iterable[Use], sign: int) -> bool:
         """Count the new allocations of a decision, or with -1 stop counting them. Returns whether use has changed."""
