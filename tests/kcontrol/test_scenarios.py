@@ -53,6 +53,14 @@ ANSWERS = {
     'collector_deletes_what_has_no_owner_in_its_namespace': [
         ('Event OwnerRefInvalidNamespace of ConfigMap stray', 'source.component', 'garbage-collector-controller'),
     ],
+    'devices_run_out_and_come_back': [
+        ('ResourceClaim third', 'status.allocation.devices.results', [
+            {'request': 'r0', 'driver': 'NS.example.com', 'pool': 'a', 'device': 'gpu-0'},
+        ]),
+        ('Pod third', 'status.conditions', [
+            {'type': kind, 'status': 'True', 'lastTransitionTime': 'TIME'} for kind in ('Ready', 'PodScheduled')
+        ]),
+    ],
     'taint_evicts_pods_that_do_not_tolerate_it': [('Answer tolerated', 'value', True)],
     'node_conditions_become_taints': [
         ('Node NS-1', 'metadata.labels', {
