@@ -89,6 +89,29 @@ async def test_a_shared_claim_is_deallocated_when_its_last_pod_has_gone_and_coun
     await cluster.eventually('resourceclaim/c', 'deleted')
 
 
+async def test_a_pod_that_asks_for_an_extended_resource_gets_devices_of_its_class_and_counts_once_in_a_quota(cluster):
+    seen = []
+
+    async def app(container):
+        seen.append(container.env['VISIBLE'])
+
+    cluster.image('app', app, run_for='1m')
+    await cluster.patch(f'deviceclass/{DRIVER}', {'spec': {'extendedResourceName': 'a.io/gpu'}})
+    hard = {'requests.a.io/gpu': '4'}
+    await cluster.apply(
+        {'apiVersion': 'v1', 'kind': 'ResourceQuota', 'metadata': {'name': 'q'}, 'spec': {'hard': hard}}
+    )
+    await cluster.settles()
+    for name in 'ab':
+        container = {'name': 'c', 'image': 'app', 'resources': {'limits': {'a.io/gpu': '2'}}}
+        spec = {'containers': [container], 'restartPolicy': 'Never'}
+        await cluster.apply({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name}, 'spec': spec})
+    await cluster.eventually('pods', 'Succeeded', within='5m')
+    assert seen == ['0,1', '0,1']
+    await cluster.settles()
+    assert not await cluster.list('resourceclaims')
+
+
 async def test_a_node_keeps_its_slices_and_reports_the_health_of_a_containers_devices(cluster):
     assert DRIVER in (await cluster.get(f'deviceclass/{DRIVER}'))['spec']['selectors'][0]['cel']['expression']
     [part] = await cluster.list('resourceslices')

@@ -155,7 +155,7 @@ def _content(directory: int, name: str) -> bytes:
 
 def parse_cdi(files: Mapping[str, bytes]) -> Cdi:
     """The devices of CDI files by their paths. As in other runtimes, a broken file hides only its own devices."""
-    found = {}
+    found: dict[str, tuple[_Edits, _Edits]] = {}
     for path, text in files.items():
         try:
             content: Any = goyaml.load(text) if len(text) <= CDI_BYTES_MAX else 'the file is too large'
