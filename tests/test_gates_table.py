@@ -9,12 +9,14 @@ from collections.abc import Iterator
 import pytest
 
 from kcore.features.gates import gates_of
-from kcore.features.table import GATES, OLDEST, RULES
+from kcore.features.table import GATES, OLDEST, RULES, Gate
 from scripts import flags
 from scripts.generators import gates
+from scripts.imports import ROOT
 from tests.test_tidy import ALL
 
-OUTSIDE = {name: path for name, path in ALL.items() if not name.startswith('kcore.features')}
+INSIDE = ('kcore.features.table', 'kcore.features.gates', 'kcore.features.choice')
+OUTSIDE = {name: path for name, path in ALL.items() if name not in INSIDE}
 _NUMBER = re.compile(r"gates\.minor|\b(NEWEST|OLDEST)\b|'v?1\.3\d")
 _ORDER = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
 
@@ -39,8 +41,10 @@ def test_a_comparison_of_releases_is_found(source: str) -> None:
     assert [*comparisons(source)] == [source]
 
 
-def test_each_question_has_a_row() -> None:
+def test_each_row_is_asked_for_or_is_plainly_always_open_and_each_question_has_a_row() -> None:
     source, rows = ''.join(path.read_text() for path in OUTSIDE.values()), GATES | RULES
+    roles = ''.join(path.read_text() for path in (ROOT / 'kapi/authz/roles').glob('*.yaml'))
+    assert [n for n, gate in rows.items() if gate != Gate(0) and repr(n) not in source and f': {n}' not in roles] == []
     assert {*re.findall(r"\bgates\.is_open\('([^']+)'\)", source)} <= rows.keys()
 
 
