@@ -214,8 +214,7 @@ class Agent:
         cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
         self._logs = LogService(config, env, metrics.registry, warn)
         self._csi = _csi_volumes(config, client, platform)
-        claims = Claims(workers.states, self._csi.plugins if self._csi else None)
-        self._device_tasks = self._declare_devices(client, claims, platform)
+        claims, self._device_tasks = self._open_devices(client, platform)
         host = Host(
             env, config.name, keeper.address, drivers, pool, platform.checkpoints, self._objects,
             self._mirrors, events, images, keeper.allocatable(), keeper.known_node,
@@ -235,13 +234,14 @@ class Agent:
             config, env, workers, stats, Access(config, env, client), node=host.node_network, release=client.release
         )
 
-    def _declare_devices(
-        self, client: Client, claims: Claims, platform: Platform
-    ) -> dict[str, Callable[[], Awaitable[object]]]:
-        """The tasks of a node that has devices, or once had some and may have slices left. Raises BadSetting."""
+    def _open_devices(
+        self, client: Client, platform: Platform
+    ) -> tuple[Claims, dict[str, Callable[[], Awaitable[object]]]]:
+        """The pods' claims, and the tasks of a node that has devices or may have slices left. Raises BadSetting."""
         config, disk = self._config, self._env.disk
+        claims = Claims(self._workers.states, self._csi.plugins if self._csi else None)
         if not (config.devices or disk.exists(config.data_dir / HAD_DEVICES)):
-            return {}
+            return claims, {}
         from knode.agent.devices import DeclaredDevices  # noqa: PLC0415 — few agents have them
 
         devices = DeclaredDevices(
@@ -249,7 +249,7 @@ class Agent:
             has_files=platform.root is None,
         )  # fmt: skip
         disk.replace(config.data_dir / HAD_DEVICES, b'')
-        return devices.tasks()
+        return claims, devices.tasks()
 
     async def serve(self, ready: Callable[[], None]) -> None:
         try:
