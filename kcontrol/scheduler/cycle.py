@@ -60,7 +60,7 @@ from kcore.meta.gvk import (
     VOLUMEATTACHMENTS,
     Resource,
 )
-from kcore.meta.objects import Obj, annotations_of, name_of, namespace_of, spec_of
+from kcore.meta.objects import Obj, annotations_of, deleting, name_of, namespace_of, spec_of, uid_of
 from kcore.tasks import start, start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol.scheduler')
@@ -318,18 +318,28 @@ class Scheduler:
         The binder and provisioners do the rest.
         """
         pod, choice = decision
-        await self._reporter.expect(pod)
         try:
             for volume, claim in choice.bind:
                 await self._change(PERSISTENTVOLUMES, volume, reservation(volume, claim))
             for claim in choice.provision:
-                chosen = annotations_of(claim).get(SELECTED_NODE) == choice.node
-                mark = {'metadata': {'annotations': {SELECTED_NODE: choice.node}}}
-                await self._change(PERSISTENTVOLUMECLAIMS, claim, None if chosen else mark)
+                if annotations_of(claim).get(SELECTED_NODE) != choice.node:
+                    await self._select_node(claim, choice.node)
         except ApiError as e:
             self.core.volumes_refused(pod, str(e))
         else:
+            await self._reporter.expect(pod)
             self.core.volumes_written(pod)
+
+    async def _select_node(self, claim: Obj, node: str) -> None:
+        """Ask for a claim's volume on a node. A newer status, which the pod itself causes from 1.37, may pass."""
+        mark = {'metadata': {'annotations': {SELECTED_NODE: node}}}
+        try:
+            await self._change(PERSISTENTVOLUMECLAIMS, claim, mark)
+        except Conflict:
+            latest = await self._client.get(PERSISTENTVOLUMECLAIMS, name_of(claim), namespace_of(claim))
+            if any(part(latest) != part(claim) for part in (uid_of, spec_of, annotations_of, deleting)):
+                raise
+            await self._change(PERSISTENTVOLUMECLAIMS, latest, mark)
 
     async def _change(self, resource: Resource, obj: Obj, change: Obj | None) -> None:
         if change is not None:

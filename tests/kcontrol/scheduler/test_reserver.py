@@ -1,4 +1,4 @@
-"""The scheduler's writes to ResourceClaims, against the API server in virtual time."""
+"""The scheduler's writes to claims, against the API server in virtual time."""
 
 import pytest
 
@@ -111,3 +111,18 @@ async def test_the_claim_of_an_extended_resource_is_made_anew_after_a_refused_bi
         'resourceClaimName': name_of(made),
         'requestMappings': [{'containerName': 'c', 'resourceName': 'x.io/gpu', 'requestName': 'container-0-request-0'}],
     }
+
+
+async def test_a_pod_names_its_node_while_a_volume_is_made_and_survives_a_newer_status_of_the_claim(cluster):
+    slow = {'apiVersion': 'storage.k8s.io/v1', 'kind': 'StorageClass', 'metadata': {'name': 'slow'}}
+    slow |= {'provisioner': 'example.com/slow', 'volumeBindingMode': 'WaitForFirstConsumer'}
+    spec = {'storageClassName': 'slow', 'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1'}}}
+    await add(
+        cluster, slow, {'apiVersion': 'v1', 'kind': 'PersistentVolumeClaim', 'metadata': {'name': 'c'}, 'spec': spec}
+    )
+    cluster.faults.add(
+        resource='persistentvolumeclaims', verb='patch', user_agent='kubeling-scheduler', delay='1s', count=1
+    )
+    await add(cluster, pod('p', volumes=[{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]))
+    assert (await cluster.get('pod/p'))['status']['nominatedNodeName'] == 'node-1'
+    assert await said(cluster) == []
