@@ -56,8 +56,8 @@ class Survey:
         except ClassMissing as e:
             message = f'{title} cannot be allocated: the DeviceClass {e.name} of request {e.request} does not exist.'
             known = f'The cluster has {listed(classes)}.' if classes else 'The cluster has no DeviceClass.'
-            advice = ["Install the device's driver, which brings its class, or correct deviceClassName."]
-            return [Finding(Ref(DEVICECLASSES, '', e.name), 'MissingDeviceClass', message, [known], advice)]
+            advice = "Install the device's driver, which brings its class, or correct deviceClassName."
+            return [Finding(Ref(DEVICECLASSES, '', e.name), 'MissingDeviceClass', message, [known], [advice])]
         if not await self.reader.may(Ref(RESOURCESLICES)):
             return [waits]
         await self._read()

@@ -63,6 +63,29 @@ async def test_a_pod_is_explained_by_its_claims_and_extended_resources(cluster):
     await cluster.says('pod/extended', 'The request for deviceclass.resource.kubernetes.io/gpu', 'needs 8 devices')
 
 
+async def test_an_unfinished_pool_an_overlap_and_a_binding_condition_are_explained(cluster):
+    def part(name, **more):
+        counted = [{'counterSet': 'card', 'counters': {'m': {'value': '1'}}}]
+        return device(name, {'consumesCounters': counted, **more}, kind='part')
+
+    def of_kind(name):
+        return wish(f'A.?kind.orValue("") == "{name}"')
+
+    pool = {'name': 'card', 'resourceSliceCount': 2}
+    counters = [{'name': 'card', 'counters': {'m': {'value': '1'}}}]
+    parts = [part('late', bindingConditions=['Attached'], bindingFailureConditions=['Broken']), part('other')]
+    await cluster.set_up(
+        device_slice([], 'node-1', name='counters', pool=pool, sharedCounters=counters),
+        device_slice(parts, 'node-1', pool=pool),
+        device_slice([device('new', kind='new')], 'node-2', pool={**pool, 'name': 'half'}),
+        *(claim(name, of_kind(kind)) for name, kind in {'first': 'part', 'second': 'part', 'new': 'new'}.items()),
+        pod(using('first')) | {'metadata': {'name': 'first'}},
+    )
+    await cluster.says('pod/first', 'waits until the driver', 'gpu.io/card/late lacks the condition Attached')
+    await cluster.says('resourceclaim/second', 'the others overlap with devices that are taken')
+    await cluster.says('resourceclaim/new', 'incomplete or invalid: gpu.io/half')
+
+
 async def test_the_holder_of_a_device_is_named_only_to_those_who_may_list_its_claim(cluster):
     def grant(kind, *resources, **metadata):
         rules = [{'apiGroups': ['resource.k8s.io'], 'resources': list(resources), 'verbs': ['get', 'list']}]
