@@ -50,9 +50,8 @@ async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: D
             obj = decode(entry.value, entry.rv)
             if obj.get('apiVersion') == kind.resource.api_version and not _is_stamped(obj):
                 lazy = chain(_verdicts(obj, kind, later), _of_pods(obj, kind, target, cache))
-                for verdict, message in (
-                    await disk.offload(list, lazy) if kind.strategy.is_slow_to_validate(obj) else lazy
-                ):
+                found = await disk.offload(list, lazy) if kind.strategy.is_slow_to_validate(obj) else list(lazy)
+                for verdict, message in found:
                     yield Finding(verdict, f'{kind.resource.kind} {key_of(obj)}', _managers(obj), message)
             if number % OBJECTS_PER_TURN == 0:
                 await asyncio.sleep(0)

@@ -45,7 +45,7 @@ def size_facts(spec: Obj, c: Obj) -> dict[str, Any]:
     return {'resources': c.get('resources') or {}, 'pod_resources': spec.get('resources') or None}
 
 
-def _amounts(of_pod: Obj | None, own: Obj | None) -> dict[tuple[str, str], str]:
+def _amounts(of_pod: Mapping[str, Any] | None, own: Mapping[str, Any] | None) -> dict[tuple[str, str], str]:
     inherited = {('limits', name): amount for name, amount in ((of_pod or {}).get('limits') or {}).items()}
     return inherited | {(s, name): a for s in ('requests', 'limits') for name, a in ((own or {}).get(s) or {}).items()}
 
