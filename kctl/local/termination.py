@@ -14,9 +14,11 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
+from kcore.features.gates import announced
 from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.node.errors import ShimError
+from knode.node.release import saved_gates
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.hooks import HookFailed, run_hook
 from knode.pods.model import SIGNAL_GRACE_S, containers_of
@@ -40,6 +42,7 @@ class Termination:
         self._handle = replace(checkpoint.handle, directory=str(directory), own_network=False)
         self._env, self._driver = env, ProcessDriver(env)
         self._state = PodState(replace(checkpoint, handle=self._handle), Paths(directory), self._driver, checkpoint.pod)
+        self._gates = saved_gates(env.disk, directory.parent.parent) or announced('')
         self._deadline = env.clock.monotonic() + grace_s
         self._changed = asyncio.Event()
 
@@ -65,7 +68,7 @@ class Termination:
     async def _stop(self, container: Obj, record: Record, after: tuple[asyncio.Task[None], ...]) -> None:
         try:
             if not record.stopping:
-                await run_hook(self._env, self._state, container, record, 'preStop')
+                await run_hook(self._env, self._state, container, record, 'preStop', gates=self._gates)
         except HookFailed as e:
             log.warning('preStop hook failed', object=self._state.key, err=str(e))
         await asyncio.gather(*after)

@@ -8,13 +8,20 @@ import structlog
 
 from kclient.release import Release
 from kcore.env import Disk
-from kcore.features.gates import announced
+from kcore.features.gates import Gates, announced
 from kcore.statefile import read_state, write_state
 from knode.node.keeper import CIDR_FILE
 
 log = structlog.get_logger('knode.node')
 
 FILE = 'release.json'
+
+
+def saved_gates(disk: Disk, data_dir: Path) -> Gates | None:
+    try:
+        return announced(read_state(disk, data_dir / FILE)['gates'])
+    except (FileNotFoundError, ValueError):
+        return None
 
 
 def remember(release: Release, disk: Disk, data_dir: Path) -> None:
@@ -27,10 +34,7 @@ def remember(release: Release, disk: Disk, data_dir: Path) -> None:
         except OSError as e:
             log.warning('the release was not saved', err=str(e))
 
-    try:
-        saved = announced(read_state(disk, file)['gates'])
-    except (FileNotFoundError, ValueError):
-        saved = None
+    saved = saved_gates(disk, data_dir)
     if not release.known.is_set():
         release.gates = saved or (announced('') if disk.exists(data_dir / CIDR_FILE) else release.gates)
     if release.gates != saved:

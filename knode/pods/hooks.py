@@ -9,16 +9,19 @@ import asyncio
 import json
 from typing import Literal
 
+from kcore.env import Env
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
+from knode.network.netns.node import NodeNetwork
 from knode.node.errors import NodeError, ShimError
 from knode.pods.execute import capture
-from knode.pods.host import Host
 from knode.pods.probes.checks import http_get, port_number
 from knode.pods.probes.network import toward
 from knode.pods.state import PodState
 from knode.runtime.driver import Record
 
 HTTP_HOOK_TIMEOUT_S = 30.0
+Which = Literal['postStart', 'preStop']
 
 
 class HookFailed(NodeError):
@@ -26,8 +29,9 @@ class HookFailed(NodeError):
 
 
 async def run_hook(
-    host: Host, state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop']
-) -> None:
+    env: Env, state: PodState, container: Obj, record: Record, which: Which,
+    *, gates: Gates, node: NodeNetwork | None = None,
+) -> None:  # fmt: skip
     """Run a container's postStart or preStop hook. Raises HookFailed."""
     hook = (container.get('lifecycle') or {}).get(which) or {}
     if state.driver.capabilities.simulated and 'sleep' not in hook:
@@ -39,15 +43,8 @@ async def run_hook(
             await _exec(state, hook['exec'].get('command') or [], record, where)
         elif 'httpGet' in hook:
             get = hook['httpGet']
-            port = port_number(container, get['port'])
-            ok, text = await http_get(
-                toward(state, host.env, host.node_network),
-                get,
-                get.get('host') or state.address,
-                port,
-                HTTP_HOOK_TIMEOUT_S,
-                gates=host.gates,
-            )
+            host, port = get.get('host') or state.address, port_number(container, get['port'])
+            ok, text = await http_get(toward(state, env, node), get, host, port, HTTP_HOOK_TIMEOUT_S, gates=gates)
             if not ok:
                 raise HookFailed(f'HTTP lifecycle hook ({get.get("path") or ""}) {where} - error: {text}')
         elif 'sleep' in hook:

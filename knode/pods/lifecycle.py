@@ -17,7 +17,7 @@ import structlog
 from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.node.errors import ShimError
-from knode.pods.hooks import HookFailed, run_hook
+from knode.pods.hooks import HookFailed, Which, run_hook
 from knode.pods.host import Host
 from knode.pods.model import MINIMUM_GRACE_S, SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop, View, containers_of
 from knode.pods.state import PodState
@@ -68,9 +68,13 @@ class Lifecycle:
             hook = self._post_start(action, record)
             self._starting[record.id] = start(self.group, f'postStart {record.name}', hook)
 
+    async def _hook(self, container: Obj, record: Record, which: Which) -> None:
+        host = self._host
+        await run_hook(host.env, self._state, container, record, which, gates=host.gates, node=host.node_network)
+
     async def _post_start(self, action: Start, record: Record) -> None:
         try:
-            await run_hook(self._host, self._state, action.container, record, 'postStart')
+            await self._hook(action.container, record, 'postStart')
         except HookFailed as e:
             log.info('hook failed', container=record.name, err=str(e))
             with contextlib.suppress(ShimError):  # it has just ended by itself
@@ -151,7 +155,7 @@ class Lifecycle:
         container, kind = found
         try:
             async with asyncio.timeout(max(0.0, deadline - self._now())):
-                await run_hook(self._host, self._state, container, record, 'preStop')
+                await self._hook(container, record, 'preStop')
         except TimeoutError:
             log.info('preStop hook ran out of grace', container=record.name)
         except HookFailed as e:

@@ -58,7 +58,9 @@ def ordered_pod(notes: Path) -> str:
         return {'name': name, 'image': 'host:/bin/sh', 'args': ['-c', script], **more}
 
     hook = {'preStop': {'exec': {'command': ['sh', '-c', f'sleep 1; echo hook >> {notes}']}}}
-    sidecars = [container('first', 0, restartPolicy='Always'), container('second', 0.3, restartPolicy='Always')]
+    unanswered = {'preStop': {'httpGet': {'port': 1}}}
+    always = {'restartPolicy': 'Always'}
+    sidecars = [container('first', 0, **always, lifecycle=unanswered), container('second', 0.3, **always)]
     return pod('ordered', '', initContainers=sidecars, containers=[container('main', 0.6, lifecycle=hook)])
 
 
