@@ -31,14 +31,18 @@ def members(nodes: NodeSet, by_slot: Sequence[T]) -> Iterator[T]:
 def nth(nodes: NodeSet, n: int) -> int:
     """The slot of member `n`, counted from 0."""
     slot = 0
-    while nodes & (nodes + 1):  # until there are no gaps
+    while n > 8:  # halving costs as much as dropping several members one by one
+        if not nodes & (nodes + 1):  # no gaps
+            return slot + n
         half = nodes.bit_length() // 2
         lower = nodes & ((1 << half) - 1)
         if n < (count := lower.bit_count()):
             nodes = lower
         else:
             nodes, n, slot = nodes >> half, n - count, slot + half
-    return slot + n
+    for _ in range(n):
+        nodes &= nodes - 1
+    return slot + (nodes & -nodes).bit_length() - 1
 
 
 def take(nodes: NodeSet, start: int, count: int) -> tuple[NodeSet, int]:

@@ -31,7 +31,7 @@ DISKS = {
 
 
 def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:
-    disks = list(_disks(pod))
+    disks = list(_disks(pod)) if 'volumes' in pod.obj['spec'] else []
     if not disks and not pod.claims:
         return None
     claims = {name_of(x) for x in cache.volumes.claims_of(pod) if 'ReadWriteOncePod' in x['spec']['accessModes']}
