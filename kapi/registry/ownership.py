@@ -88,6 +88,8 @@ class Ownership:
                 resets=kind.strategy.separates_status,
             )
             self._endpoints[key] = node, endpoint
+        elif ignored := kind.strategy.unowned.get(write.subresource):
+            endpoint = replace(endpoint, ignored=ignored)
         return node, endpoint
 
     def _version(self, other: Kind, kind: Kind) -> fields.Version:

@@ -301,6 +301,8 @@ def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]
             if not (at and props.get(EMBEDDED) and key in TYPE_META):
                 if isinstance(item, dict | list) and (below := child(props, key)) is not None:
                     yield from _malformed(meta, below, item, where)
+            elif item is None and _drops_null(props, key):
+                continue
             elif key != 'metadata' and not isinstance(item, str):
                 yield f'{where}: Invalid value: {orjson.dumps(item).decode()}: must be a string'
             elif key == 'metadata' and item is not None and (why := meta.inspect(item).type_error):
@@ -310,6 +312,10 @@ def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]
             yield from _malformed(meta, props['items'], item, f'{at}[{i}]')
 
 
+def _drops_null(props: Props, key: str) -> bool:
+    return (below := child(props, key)) is not None and not below.get('nullable')
+
+
 def _is_whole_float(value: Any) -> bool:
     return type(value) is float and value.is_integer() and abs(value) < 2**53
 
@@ -317,7 +323,8 @@ def _is_whole_float(value: Any) -> bool:
 def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True) -> None:
     """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into 1, in place."""
     if isinstance(value, dict):
-        if props.get(EMBEDDED) and not root and 'metadata' in value:
+        has_metadata = 'metadata' in value and not (value['metadata'] is None and _drops_null(props, 'metadata'))
+        if props.get(EMBEDDED) and not root and has_metadata:
             value['metadata'] = value['metadata'] or {}
             if meta.sift(value['metadata']) and not value['metadata'].get('creationTimestamp'):
                 value['metadata'].pop('creationTimestamp', None)

@@ -179,6 +179,7 @@ RULES: dict[str, Gate] = {
     'externalIPs get a warning': Gate(36),
     'IngressClasses show the default, and Nodes their architecture': Gate(36),
     'init containers are never restarted for a resize': Gate(36),
+    'mutating policies must state their reinvocation': Gate(36),
     'a status write keeps the claim statuses of a pod': Gate(37),
     'all refused evictions have a cause': Gate(37),
     'device health may name the claim of an extended resource': Gate(37),

@@ -371,8 +371,8 @@ BASELINE: dict[Check, Version] = {
 }  # fmt: skip
 """Each check, and the version of the standards that brought it."""
 RESTRICTED: dict[Check, Version] = {
-    escalation: (1, 8), drop_all: (1, 22), volume_types: (1, 0), non_root: (1, 0), not_user_zero: (1, 23),
-    seccomp_restricted: (1, 19), proc_mount_restricted: (1, 35),
+    escalation: (1, 8), drop_all: (1, 22), proc_mount_restricted: (1, 35), volume_types: (1, 0), non_root: (1, 0),
+    not_user_zero: (1, 23), seccomp_restricted: (1, 19),
 }  # fmt: skip
 _REPLACES: dict[Check, Check] = {
     drop_all: capabilities, seccomp_restricted: seccomp_baseline, volume_types: host_path,

@@ -21,7 +21,8 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
 
     def default(self, obj: Obj) -> None:
         super().default(obj)
-        put_defaults(obj['spec'], reinvocationPolicy='Never')
+        if not self.gates.is_open('mutating policies must state their reinvocation'):
+            put_defaults(obj['spec'], reinvocationPolicy='Never')
 
     def check(self, obj: Field) -> None:
         expressions = Expressions(obj, lenient=True)

@@ -52,6 +52,7 @@ async def test_files_guard_the_policies_of_the_api_and_are_reloaded_while_they_a
     label = {'expression': 'Object{metadata: Object.metadata{labels: {"a": "b"}}}'}
     rules = {'resourceRules': [{**RULE, 'operations': ['CREATE']}]}
     spec = {'matchConstraints': rules, 'mutations': [{'patchType': 'ApplyConfiguration', 'applyConfiguration': label}]}
+    spec['reinvocationPolicy'] = 'Never'
     mutating = [
         manifest('MutatingAdmissionPolicy', spec=spec),
         manifest('MutatingAdmissionPolicyBinding', spec={'policyName': NAME}),

@@ -18,6 +18,7 @@ def rule(resource: str, group: str = '') -> Obj:
 
 async def install(api: Any, name: str, *mutations: Obj, resource: str = 'configmaps', **more: Any) -> None:
     binding = more.pop('binding', {})
+    more.setdefault('reinvocationPolicy', 'Never')
     spec = {'matchConstraints': {'resourceRules': [rule(resource)]}, 'mutations': list(mutations), **more}
     made = await api.post(f'{GROUP}/mutatingadmissionpolicies', {'metadata': {'name': name}, 'spec': spec})
     assert made.status == 201, made.text
@@ -126,7 +127,8 @@ async def test_a_policy_without_mutations_or_with_a_broken_one_is_not_accepted(a
     match = {'resourceRules': [rule('configmaps')]}
     for mutations, field in (([], 'spec.mutations'), ([apply('Object{')], 'spec.mutations[0].applyConfiguration'),
                              ([{'patchType': 'JSONPatch'}], 'spec.mutations[0].jsonPatch: Required'),
-                             ([{'patchType': 'x'}], 'spec.mutations[0].patchType')):  # fmt: skip
+                             ([{'patchType': 'x'}], 'spec.mutations[0].patchType'),
+                             ([apply('Object{}')], 'spec.reinvocationPolicy: Required')):  # fmt: skip
         body = {'metadata': {'name': 'x'}, 'spec': {'matchConstraints': match, 'mutations': mutations}}
         refused = await api.post(path, body)
         assert (refused.status, field in refused.text) == (422, True), refused.text

@@ -238,7 +238,7 @@ async def test_a_put_needs_the_resource_version_and_spec_changes_raise_the_gener
     assert made['metadata']['generation'] == 1
     blind = await custom.api.put(f'{custom.path}/x', custom.obj('x', {'a': 2}))
     assert blind.status == 422
-    assert 'metadata.resourceVersion: Invalid value: 0x0: must be specified for an update' in blind.json['message']
+    assert 'metadata.resourceVersion: Invalid value: 0: must be specified for an update' in blind.json['message']
     made['spec'] = {'a': 2}
     changed = (await custom.api.put(f'{custom.path}/x', made)).json
     assert changed['metadata']['generation'] == 2

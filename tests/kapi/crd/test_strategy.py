@@ -152,15 +152,26 @@ def test_the_table_of_definitions_shows_the_creation_time(env: Env) -> None:
     assert cells(KIND.under(OLDEST), thing({}, creationTimestamp=created), env.clock.wall()) == ['a', created]
 
 
-async def test_a_status_write_comes_to_own_the_labels_that_it_sends_although_they_are_ignored(custom, crd_tools):
-    await custom.declare(crd_tools.definition(subresources={'status': {}}))
-    await custom.create({})
-    written = await custom.api.patch(f'{custom.path}/x/status', {'metadata': {'labels': {'a': 'b'}}, 'spec': {'a': 1}})
-    metadata = written.json['metadata']
+@pytest.mark.parametrize(('release', 'owned'), [('1.35', [{'f:labels': {'.': {}, 'f:a': {}}}]), ('1.36', [])])
+async def test_a_status_write_owned_the_labels_that_it_sent_although_they_are_ignored(serve, crd_tools, release, owned):
+    async with serve(kubernetes_version=release) as world, crd_tools.acting(world.server):
+        custom = crd_tools.Custom(await world.user('admin', 'system:masters'))
+        await custom.declare(crd_tools.definition(subresources={'status': {}}))
+        await custom.create({})
+        change = {'metadata': {'labels': {'a': 'b'}}, 'spec': {'a': 1}}
+        metadata = (await custom.api.patch(f'{custom.path}/x/status', change)).json['metadata']
     assert 'labels' not in metadata
-    assert [e['fieldsV1'] for e in metadata['managedFields'] if e.get('subresource')] == [
-        {'f:metadata': {'f:labels': {'.': {}, 'f:a': {}}}}
-    ]
+    owners = [e['fieldsV1'] for e in metadata['managedFields'] if e.get('subresource')]
+    assert owners == [{'f:metadata': fields} for fields in owned]
+
+
+async def test_a_null_in_a_declared_field_of_an_embedded_object_counts_as_absent(custom, crd_tools):
+    inner = INNER | fields(kind=STR, metadata={'type': 'object'})
+    await custom.declare(crd_tools.definition(fields(inner=inner)))
+    refused = await custom.create({'inner': {'apiVersion': 'v1', 'kind': None}})
+    assert 'spec.inner.kind: Required value' in refused.text
+    created = await custom.create({'inner': {'apiVersion': 'v1', 'kind': 'A', 'metadata': None}})
+    assert created.json['spec']['inner'] == {'apiVersion': 'v1', 'kind': 'A'}
 
 
 async def test_a_patch_of_a_scale_ignores_the_uid_and_a_dry_run_shows_the_version_sent(custom, crd_tools):

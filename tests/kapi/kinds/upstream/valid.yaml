@@ -66,7 +66,8 @@ validatingwebhookconfigurations: &hooks
 mutatingwebhookconfigurations: *hooks
 validatingadmissionpolicies: {spec: {matchConstraints: {resourceRules: *rules}, validations: [{expression: 'true'}]}}
 mutatingadmissionpolicies:
-  spec: {matchConstraints: {resourceRules: *rules}, mutations: [{patchType: JSONPatch, jsonPatch: {expression: 'true'}}]}
+  spec: {matchConstraints: {resourceRules: *rules}, mutations: [{patchType: JSONPatch, jsonPatch: {expression: 'true'}}],
+         reinvocationPolicy: Never}
 validatingadmissionpolicybindings: {spec: {policyName: p, validationActions: [Deny]}}
 mutatingadmissionpolicybindings: {spec: {policyName: p}}
 flowschemas:
