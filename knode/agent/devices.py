@@ -12,9 +12,9 @@ from kclient.api import Client
 from kclient.informer import Informer
 from kcore import routine
 from kcore.meta.objects import annotations_of
-from knode.devices.declared import Device, devices_of, load
-from knode.devices.publisher import Publisher
 from knode.node.config import NodeConfig
+from knode.node.devices.declared import Device, devices_of, load
+from knode.node.devices.publisher import Publisher
 from knode.pods.devices.claims import Claims, id_of
 from knode.pods.workers import Workers
 

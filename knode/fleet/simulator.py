@@ -25,7 +25,7 @@ from knode.fleet.pods import Pods
 from knode.pods.statuses import Statuses
 
 if TYPE_CHECKING:
-    from knode.devices.publisher import Publisher
+    from knode.node.devices.publisher import Publisher
 
 
 async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
@@ -56,7 +56,7 @@ async def _publisher(config: FleetConfig, client: Client, nodes: Informer) -> Pu
             return None
         if not (await client.list(RESOURCESLICES, label_selector='='.join(label), limit=1)).items:
             return None
-    from knode.devices.declared import load as load_devices  # noqa: PLC0415 — few simulators have devices
-    from knode.devices.publisher import Publisher  # noqa: PLC0415
+    from knode.node.devices.declared import load as load_devices  # noqa: PLC0415 — few simulators have devices
+    from knode.node.devices.publisher import Publisher  # noqa: PLC0415
 
     return Publisher(client, load_devices(config.devices, client.env), nodes, label=label)

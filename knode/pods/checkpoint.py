@@ -17,8 +17,8 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.statefile import Damaged, seal, unseal
 from knode.images.layers.removal import remove_tree
-from knode.pods.devices.prepared import Claim
 from knode.pods.model import Verdict
+from knode.pods.prepared_claims import Claim
 from knode.runtime.driver import Handle
 
 log = structlog.get_logger('knode.checkpoint')

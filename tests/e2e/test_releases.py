@@ -42,7 +42,7 @@ def test_an_old_directory_keeps_its_release_until_it_is_moved_while_its_pods_run
     cluster = new_cluster()
     where = ('--data-dir', str(cluster.data))
     start = ('up', *where, f'--port-base={cluster.port_base}', '--stores=1', '--nodes=1')
-    cluster.run('env', '-C', str(old), sys.executable, '-m', 'kctl', 'cluster', *start)
+    subprocess.run([sys.executable, '-m', 'kctl', 'cluster', *start], cwd=old, env=cluster.environment, check=True)
     cluster.kctl('apply', '-f', '-', stdin=json.dumps(WEB))
     cluster.kctl('rollout', 'status', 'deployment/web')
     cluster.down()

@@ -51,7 +51,7 @@ COMPONENT_PODS = click.option(
 def _devices(_: click.Context, _option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
     if not values:
         return None
-    from knode.devices.declared import is_path, load  # noqa: PLC0415 — few commands have devices
+    from knode.node.devices.declared import is_path, load  # noqa: PLC0415 — few commands have devices
 
     given = filter(None, ','.join(values).split(','))  # an empty value clears a saved list
     entries = tuple(os.path.abspath(os.path.expanduser(one)) if is_path(one) else one for one in given)

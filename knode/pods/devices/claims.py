@@ -16,10 +16,10 @@ from kcore.meta.devices import RESOURCECLAIMS, claim_name, extended_claim_name, 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 from knode.node.errors import DeviceError
-from knode.pods.devices.prepared import Claim, Given, Path, by_reference
+from knode.pods.prepared_claims import Claim, Given, Path, by_reference
 
 if TYPE_CHECKING:
-    from knode.devices.declared import Device
+    from knode.node.devices.declared import Device
     from knode.pods.csi.plugins import Plugins
     from knode.pods.state import PodState
 

@@ -20,7 +20,7 @@ from knode.node.errors import DeviceError, NodeError, VolumeError
 from knode.pods.csi import protocol
 from knode.pods.csi.plugins import Driver, Plugins
 from knode.pods.csi.protocol import all_of, encode, text_of, texts_of
-from knode.pods.devices.prepared import Claim, Given, Path
+from knode.pods.prepared_claims import Claim, Given, Path
 from knode.runtime.node_root import NodeRoot
 
 log = structlog.get_logger('knode.devices')

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kcore.meta.devices import claim_names, uses_claims
-from knode.pods.devices.prepared import environment, of_container
 from knode.pods.host import Host
+from knode.pods.prepared_claims import environment, of_container
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Mount

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kapi.kinds.admissionregistration.validatingadmissionpolicy import KIND
+from kcore.features.gates import gates_of
 from kcore.meta.objects import Obj
 
 RULE = {'operations': ['*'], 'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['pods']}
@@ -21,6 +22,7 @@ def policy(*sources: str) -> Obj:
     ('request.name != null', 'no matching overload'), ("request.uid != ''", 'undefined field'),
 ])  # fmt: skip
 def test_a_stored_expression_survives_an_update_that_moves_it_and_a_new_one_is_refused(source: str, why: str) -> None:
-    assert list(KIND.strategy.validate(policy('true', source), policy(source))) == []
-    [error] = KIND.strategy.validate(policy('true', source), policy('true'))
+    strategy = KIND.under(gates_of('1.33')).strategy  # later releases have `isSemver` and `sort`
+    assert list(strategy.validate(policy('true', source), policy(source))) == []
+    [error] = strategy.validate(policy('true', source), policy('true'))
     assert (error.field, why in error.message) == ('spec.validations[1].expression', True)

@@ -11,7 +11,7 @@ import orjson
 
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, uid_of
-from knode.devices.declared import Device, Version
+from knode.node.devices.declared import Device, Version
 from knode.node.machine import short_hash
 
 DIGEST = 'kubeling.dev/pool-digest'

@@ -16,8 +16,8 @@ from kclient.queue import WorkQueue
 from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.objects import Obj, name_of, spec_of
 from kcore.tasks import start_essential
-from knode.devices import slices
-from knode.devices.declared import Group, devices_of
+from knode.node.devices import slices
+from knode.node.devices.declared import Group, devices_of
 
 log = structlog.get_logger('knode.devices')
 

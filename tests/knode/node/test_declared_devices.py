@@ -12,8 +12,8 @@ from kapi.kinds.resource.resourceslice import KIND
 from kcore.env import Env
 from kcore.protobuf import message
 from kcore.tasks import BadSetting
-from knode.devices import slices
-from knode.devices.declared import devices_of, load
+from knode.node.devices import slices
+from knode.node.devices.declared import devices_of, load
 from knode.node.errors import DeviceError, VolumeError
 from knode.pods.devices.plugins import given, parse_cdi
 from tests.manual.pages import DOCS, blocks
