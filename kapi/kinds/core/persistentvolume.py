@@ -23,6 +23,7 @@ from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import warn_keys
 from kapi.registry.kind import Col, Kind, Status
+from kcore.contracts.localvolumes import STORE
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, deleting, get_path, name_of, status_of
 from kcore.meta.times import format_time
@@ -79,7 +80,8 @@ class PersistentVolumeStrategy(PlainStrategy):
         for name in spec.present('volumeAttributesClassName'):
             name.require('an empty string is disallowed')
             name.optional()
-            spec['csi'].require('has to be specified when using volumeAttributesClassName')
+            if STORE not in annotations_of(obj.value):  # our own volumes have classes without being CSI volumes
+                spec['csi'].require('has to be specified when using volumeAttributesClassName')
         if not spec.present(*_TAKE_OPTIONS):
             obj['metadata']['annotations'][_OPTIONS].forbid('may not specify mount options for this volume type')
 
