@@ -48,6 +48,8 @@ class Gated:
     """By the name of a field, a rule under which it stays although the gate is closed."""
     is_ordinary: Callable[[Steps, Any], bool] | None = None
     """Whether a field's value is one that needs no gate."""
+    kept_by: str = ''
+    """A field of the stored object that counts as a use of the gate."""
 
 
 def _drop_stop_signals(spec: Obj) -> None:
@@ -101,7 +103,7 @@ FIELDS = {
         {'CustomResourceDefinition': ['status.observedGeneration', 'status.conditions.observedGeneration']}
     ),
     'CrossNamespaceVolumeDataSource': Gated(
-        {'PersistentVolumeClaim': ['spec.dataSourceRef.namespace']}, _drop_foreign_source
+        {'PersistentVolumeClaim': ['spec.dataSourceRef.namespace']}, _drop_foreign_source, kept_by='spec.dataSourceRef'
     ),
     'CSIServiceAccountTokenSecrets': Gated({'CSIDriver': ['spec.serviceAccountTokenInSecrets']}),
     'CSIVolumeHealth': Gated(
@@ -215,6 +217,8 @@ def drop_gated(new: Obj, old: Obj | None, gates: Gates) -> None:
     for name, paths in _closed(kind, gates).items():
         gate = FIELDS[name]
         if not (found := _uses(new, gate, paths)) or _uses(old, gate, paths):
+            continue
+        if old and gate.kept_by and get_path(old, gate.kept_by):
             continue
         if gate.drop is not None:
             gate.drop(get_path(new, _POD_SPECS[kind]) if 'PodSpec' in gate.fields else new)

@@ -8,7 +8,7 @@ from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.registry.kind import Col, Kind, Status
-from kapi.registry.strategy import STATUS_OWNS_NO_METADATA
+from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_condition, get_path
@@ -19,6 +19,7 @@ ALWAYS_AVAILABLE = 'Local APIServices are always available'
 class APIServiceStrategy(PlainStrategy):
     name_check = staticmethod(names.path_segment)
     unconditional_update = False
+    status_keeps = RESET_FOR_STATUS
     unowned = STATUS_OWNS_NO_METADATA
 
     def default(self, obj: Obj) -> None:

@@ -61,7 +61,7 @@ def check_service(obj: Field) -> None:
                 f"may not be set to 'None' for {spec.get('type')} services"
             )
     else:
-        for field in spec.filled('clusterIPs', 'ipFamilies', 'ipFamilyPolicy'):
+        for field in (*spec.filled('clusterIPs', 'ipFamilies'), *spec.present('ipFamilyPolicy')):
             field.forbidden('may not be set for ExternalName services')
         spec['externalName'].holding(spec['externalName'].text.removesuffix('.')).name()
     stored = set(spec['externalIPs'].old or ())

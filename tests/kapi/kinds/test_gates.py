@@ -48,6 +48,21 @@ def test_a_gated_field_that_holds_the_field_of_another_gate_is_dropped() -> None
     assert pod['status'] == {'containerStatuses': [{}]}
 
 
+def test_a_claim_with_a_source_keeps_the_namespace_of_a_new_one_for_validation_to_refuse() -> None:
+    for stored in ({'dataSourceRef': {'name': 'a'}}, {}):
+        claim: Any = {'kind': 'PersistentVolumeClaim', 'spec': {'dataSourceRef': {'name': 'a', 'namespace': 'b'}}}
+        gates.drop_gated(claim, {'spec': stored}, OLD)
+        assert claim['spec'].keys() == stored.keys()
+
+
+async def test_a_write_of_the_status_of_an_api_service_keeps_its_labels(api: Any) -> None:
+    path = '/apis/apiregistration.k8s.io/v1/apiservices'
+    spec = {'group': 'a.example', 'version': 'v1', 'groupPriorityMinimum': 1, 'versionPriority': 1}
+    await api.post(path, {'metadata': {'name': 'v1.a.example'}, 'spec': spec})
+    written = await api.patch(f'{path}/v1.a.example/status', {'metadata': {'labels': {'a': 'b'}}})
+    assert 'labels' not in written.json['metadata']
+
+
 def test_a_replica_set_keeps_the_template_of_a_deployment_that_is_older_than_the_gate() -> None:
     assert written(GATED, kind='ReplicaSet') == REST
     assert written(GATED, kind='ReplicaSet', ownerReferences=[{'kind': 'Deployment', 'controller': True}]) == GATED
