@@ -313,20 +313,25 @@ async def test_finalizers_on_built_in_kinds_need_a_domain(api: Any, finalizers: 
 
 
 @pytest.mark.parametrize(
-    ('change', 'field', 'why'),
+    ('release', 'change', 'field', 'why'),
     [
-        ({'apiVersion': 'apps/'}, 'apiVersion', 'version must not be empty'),
-        ({'uid': ''}, 'uid', 'uid must not be empty'),
-        ({'kind': 'Event'}, '', '/v1, Kind=Event is disallowed from being an owner'),
-        ({'controller': True}, '', 'Found "true" in references for Pod/first and Pod/p'),
+        ('1.33', {'apiVersion': 'apps/'}, '.apiVersion', 'version must not be empty'),
+        ('1.33', {'uid': ''}, '.uid', 'uid must not be empty'),
+        ('1.33', {'kind': 'Event'}, '', '/v1, Kind=Event is disallowed from being an owner'),
+        ('1.37', {'apiVersion': 'apps/'}, '[1].apiVersion', 'must be <group>/<version> or <version>'),
+        ('1.37', {'uid': ''}, '[1].uid', 'Required value: must not be empty'),
+        ('1.37', {'kind': 'Event'}, '[1]', '/v1, Kind=Event is disallowed from being an owner'),
+        ('1.37', {'controller': True}, '', 'Found "true" in references for Pod/first and Pod/p'),
     ],
 )
 async def test_invalid_owner_references_are_refused_with_the_field(
-    api: Any, change: dict[str, Any], field: str, why: str
+    serve: Any, release: str, change: dict[str, Any], field: str, why: str
 ) -> None:
     owner = {'apiVersion': 'v1', 'kind': 'Pod', 'name': 'p', 'uid': 'u'}
     first = {**owner, 'name': 'first', 'controller': True}
-    made = await api.post(CM, config_map(ownerReferences=[first, {**owner, **change}]))
+    async with serve(kubernetes_version=release) as world:
+        api = await world.user('admin', 'system:masters')
+        made = await api.post(CM, config_map(ownerReferences=[first, {**owner, **change}]))
     (cause,) = made.json['details']['causes']
-    assert cause['field'] == f'metadata.ownerReferences.{field}'.rstrip('.')
+    assert cause['field'] == f'metadata.ownerReferences{field}'
     assert cause['message'].endswith(why)
