@@ -69,7 +69,7 @@ def test_a_shell_has_the_clusters_names_and_api_and_the_users_id_and_passes_on_t
         supervisor = json.loads((user.data / 'run' / 'supervisor.pid').read_text())['pid']
         user.prefix = ('nsenter', '--user', '--preserve-credentials', f'--target={supervisor}')
     outside = user.run(*user.prefix, sys.executable, '-c', 'import os; print(os.getuid(), os.getcwd())').stdout.split()
-    done = user.kctl('shell', '--', sys.executable, '-c', INSIDE, check=False)
+    done = user.kctl('shell', f'--data-dir={user.data}', '--', sys.executable, '-c', INSIDE, check=False)
     assert done.returncode == 7, done.stderr
     uid, directory, address, nodes = json.loads(done.stdout)
     assert ([str(uid), directory], nodes) == (outside, ['node/node-1', 'node/node-2'])
