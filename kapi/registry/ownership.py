@@ -34,14 +34,17 @@ class Ownership:
     def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
         """Make the writer the manager of the fields that it changes.
 
-        Call this before admission and the strategy change more. `sent` is the request's metadata, which a write to a
-        custom resource's status owns although it is ignored.
+        Call this before admission and the strategy change more. `sent` is the request's object. A write to the
+        status may own parts of it that are ignored: a custom resource's metadata, or a spec that is not separate.
         """
         if write.recorded:
             return
         metadata = new['metadata']
-        if kind.edition and write.subresource == 'status':
-            new = new | {'metadata': sent}
+        if sent is not None and write.subresource == 'status':
+            if kind.edition:
+                new = new | {'metadata': sent['metadata']}
+            elif not kind.strategy.separates_status and 'spec' in sent:
+                new = new | {'spec': sent['spec']}
         if write.asked is not None and write.asked.alias is not None:
             kind = write.asked
             new, old = to_served(kind, new), old and to_served(kind, old)

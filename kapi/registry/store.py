@@ -253,7 +253,7 @@ class Registry:
         metadata.check_name(new, name)
         metadata.check_version(kind, new, old)
         metadata.carry_over(new, old)
-        sent, new = new['metadata'], write.rules.shape(kind, new, old)
+        sent, new = new, write.rules.shape(kind, new, old)
         strategy = kind.strategy
         write.rules.default(kind, new, old)
         self.ownership.record(kind, new, old, write, sent)

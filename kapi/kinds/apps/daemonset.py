@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from kapi.errors import BadRequest
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences
 from kapi.kinds.field import Field
@@ -38,7 +39,10 @@ class DaemonSetStrategy(WorkloadStrategy):
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         """Count the versions of the template in an annotation. The controller labels pods with that count."""
-        known = annotations_of(old or new).get(TEMPLATE_GENERATION, '')
+        known, sent = (annotations_of(obj).get(TEMPLATE_GENERATION, '0') for obj in (old or new, new))
+        if not re.fullmatch('[-+]?[0-9]+', sent) and (old is None or sent != known):
+            why = f'strconv.ParseInt: parsing "{sent}": invalid syntax'
+            raise BadRequest(f'DaemonSet in version "v1" cannot be handled as a DaemonSet: {why}')
         count = int(known) if re.fullmatch('[1-9][0-9]{0,17}', known) else 1
         if old is not None and differences(old['spec'].get('template'), new['spec'].get('template')):
             count += 1

@@ -81,6 +81,8 @@ def _endpoint(endpoint: Field, kind: str) -> None:
 def _ip(address: Field, family: str) -> None:
     if formats.ip(address.text):
         check_ip(address)
+    elif family == 'IPv6' and formats.ambiguous_ip(address.text):
+        address.matches(formats.ambiguous_ip)
     elif family == 'IPv6' and (canonical := str(formats.parse_ip(address.text))) != address.text:
         address.invalid(f'must be in canonical form ("{canonical}")')
     else:

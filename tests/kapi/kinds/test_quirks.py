@@ -81,6 +81,14 @@ async def test_a_dry_run_does_not_check_the_range_of_a_node_port(api):
     assert fields_of(await api.post(f'{CORE}/services', service)) == {'spec.ports[0].nodePort'}
 
 
+async def test_the_count_of_a_daemon_sets_templates_must_be_a_number(api):
+    path, key = await stored(api, 'daemonsets'), 'deprecated.daemonset.template.generation'
+    daemons = (await api.get(path)).json
+    for text, status in (('a', 400), ('7', 200)):
+        daemons['metadata']['annotations'][key] = text
+        assert (await api.put(path, daemons)).status == status
+
+
 async def test_the_status_of_a_service_range_is_written_and_owned_with_the_rest_until_1_36(api, serve):
     async def patched(api):
         return (await api.patch(await stored(api, 'servicecidrs'), {'status': {'conditions': [{'type': 'A'}]}})).json
