@@ -158,16 +158,15 @@ def pod(name: str, args: Sequence[str], options: dict[str, Any]) -> Obj:
     """Build the pod of `kctl run`."""
     variables = [values.pair(text, 'env') for text in options['variables']]
     container = {
-        'name': name,
         'image': options['image'],
         'imagePullPolicy': options['image_pull_policy'],
         'command' if options['as_command'] else 'args': list(args),
         'env': [values.given({'name': key, 'value': value}) for key, value in variables],
         'ports': options['port'] and [{'containerPort': options['port']}],
     }
-    containers = [values.given(container) | {'resources': {}}]
+    containers = [{'name': name, **values.given(container), 'resources': {}}]
     spec = {'restartPolicy': options['restart'], 'dnsPolicy': 'ClusterFirst', 'containers': containers}
-    meta = {'name': name, 'labels': values.pairs(options['labels']) or {'run': name}}
+    meta = values.given({'name': name, 'labels': values.pairs(options['labels']) or {'run': name}})
     return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': meta, 'spec': spec, 'status': {}}
 
 
