@@ -186,6 +186,8 @@ class FakeApi:
 
     async def _route(self, request: web.Request) -> web.StreamResponse:
         parts = request.path.strip('/').split('/')
+        if request.path == '/version':
+            return web.json_response({'major': '1', 'minor': '33'})
         if request.path == '/apis':
             groups = sorted({(k.group, k.version) for k in self.kinds if k.group})
             body = [{'name': g, 'preferredVersion': {'groupVersion': f'{g}/{v}'}} for g, v in groups]
