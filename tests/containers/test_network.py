@@ -280,7 +280,7 @@ async def test_a_policy_holds_from_the_first_packet_and_reports_pods_where_it_is
 
 async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_ports(model, machine):
     x, (friend, stranger, outsider) = model.spaces['x'], ('127.9.0.1', '127.9.0.2', '127.10.0.1')
-    await asyncio.gather(model.start('xa', {'containerPort': 80, 'hostPort': 18090}), model.start('xb'))
+    await asyncio.gather(model.start('xa', {'containerPort': 80, 'hostPort': 18091}), model.start('xb'))
     service = await model.expose(
         'xa', 'lb', type='LoadBalancer', externalTrafficPolicy='Local',
         loadBalancerSourceRanges=['127.0.0.1/32', '127.9.0.0/16', '127.64.0.0/11', CLUSTER_CIDR],
@@ -291,7 +291,7 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
     if 'ip_unprivileged_port_start' in machine.printed:
         assert f'{entry["ip"]}:20090' in x.kubectl('get', 'service', 'lb')
     node_port, outside = service['spec']['ports'][0]['nodePort'], machine_address(await x.client.get(NODES, 'node-1'))
-    doors = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, node_port, 'TCP'), (node, 18090, 'TCP')]
+    doors = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, node_port, 'TCP'), (node, 18091, 'TCP')]
     of_machine = [*doors[:2], (outside, node_port, 'TCP')] if machine.is_private else doors
     local = node if machine.is_private else GATEWAY
     everybody = {
