@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import orjson
+import psutil
 
 from kctl.local.child import STOP_SIGNALS
 from kctl.local.layout import Layout
@@ -83,6 +84,15 @@ class MachineSupervisor(Supervisor):
             self._start(child)
         else:
             super()._ended(child, code)
+
+    def _stop_all(self) -> None:
+        """Also end the agents that have handed over. They may still relay connections, and they hold the listener."""
+        super()._stop_all()
+        for process in psutil.Process().children():
+            with contextlib.suppress(psutil.NoSuchProcess):
+                if process.name().startswith('node-'):
+                    process.kill()
+                    process.wait()
 
     def _ready(self, child: Child) -> None:
         super()._ready(child)
