@@ -79,8 +79,8 @@ def test_leases_are_renewed_and_a_deployment_rolls_while_a_user_floods_the_api(
     nodes = {n['metadata']['name'] for n in cluster.get('nodes')['items']}
     leaders = transitions(cluster)
     assert flood.stdout.readline()
-    seen: dict[str, list[datetime]] = {name: [moment] for name, moment in renewals(cluster, 'kube-node-lease').items()}
-    assert set(seen) >= nodes
+    first = renewals(cluster, 'kube-node-lease')  # a node that was deleted early may have left its lease
+    seen = {name: [first[name]] for name in nodes}
     turn = 0
     while turn < 2 or any(len(moments) <= RENEWALS for moments in seen.values()):
         cluster.kctl('apply', '-f', '-', stdin=json.dumps(deployment(namespace, str(turn))))
