@@ -26,7 +26,7 @@ async def carry_out(
             return held
     for obj in claim.adopt:
         refs = [*(obj['metadata'].get('ownerReferences') or ()), owner_ref(owner, owner_resource)]
-        others = _others(obj, finalizer)
+        others = finalizers_without(obj, finalizer)
         added = {'finalizers': [*others, finalizer]} if finalizer else {}
         try:
             held.append(await c.patch(resource, obj, {'metadata': {'ownerReferences': refs, **added}}))
@@ -34,7 +34,7 @@ async def carry_out(
             continue  # deleted, or adopted by another owner: its next event requeues us
     for obj in claim.release:
         refs = [r for r in obj['metadata'].get('ownerReferences') or () if r.get('uid') != owner['metadata']['uid']]
-        gone = {'finalizers': _others(obj, finalizer) or None} if finalizer else {}
+        gone = {'finalizers': finalizers_without(obj, finalizer) or None} if finalizer else {}
         try:
             await c.patch(resource, obj, {'metadata': {'ownerReferences': refs or None, **gone}})
         except (NotFound, Conflict, Invalid):
@@ -42,5 +42,5 @@ async def carry_out(
     return held
 
 
-def _others(obj: Obj, finalizer: str) -> list[str]:
+def finalizers_without(obj: Obj, finalizer: str) -> list[str]:
     return [f for f in obj['metadata'].get('finalizers') or () if f != finalizer]

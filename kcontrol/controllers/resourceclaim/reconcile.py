@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from kclient.errors import ApiError, NotFound
 from kclient.retry import change
+from kcontrol.adoption import finalizers_without
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.resourceclaim.plan import from_template, is_done, made_for
 from kcore.meta.devices import (
@@ -124,7 +125,8 @@ async def release(c: Ctx, key: str) -> Result | None:
     status = status_of(claim)
     consumers = status.get('reservedFor') or []
     kept = [one for one in consumers if await _may_use(c, namespace_of(claim), one)]
-    frees = not kept and FINALIZER in _finalizers(claim) and (bool(consumers) or deleting(claim))
+    protected = FINALIZER in (claim['metadata'].get('finalizers') or ())
+    frees = not kept and protected and (bool(consumers) or deleting(claim))
     if kept != consumers or (frees and 'allocation' in status):
         patch = {'reservedFor': kept or None} | ({'allocation': None} if frees else {})
         claim = await c.patch(RESOURCECLAIMS, claim, {'status': patch}, subresource='status')
@@ -149,15 +151,11 @@ async def _may_use(c: Ctx, namespace: str, consumer: Obj) -> bool:
     return uid_of(pod) == consumer['uid'] and not is_done(pod)
 
 
-def _finalizers(claim: Obj) -> list[str]:
-    return claim['metadata'].get('finalizers') or []
-
-
 def _unprotected(claim: Obj) -> Obj | None:
     """The patch that removes the finalizer, unless the scheduler has allocated the claim again."""
     if 'allocation' in status_of(claim):
         return None
-    return {'metadata': {'finalizers': [one for one in _finalizers(claim) if one != FINALIZER]}}
+    return {'metadata': {'finalizers': finalizers_without(claim, FINALIZER)}}
 
 
 def _has_outlived_its_pod(c: Ctx, claim: Obj) -> bool:
