@@ -154,7 +154,7 @@ def _left_s(c: Ctx, taint: Obj, tolerated_s: int) -> float:
 
 
 async def _evict(c: Ctx, key: str, doomed: Doomed) -> Doomed:
-    """Delete the pods whose time is up, and return the others. A pod that `key` doomed before is told of its rescue."""
+    """Delete the pods whose time is up, and return the others. A pod whose eviction is cancelled gets an Event."""
     planned: dict[str, Doomed] = c.state.setdefault('planned', {})
     for uid, (before, _) in planned.pop(key, {}).items():
         pod = c.get(PODS, key_of(before))
