@@ -83,7 +83,9 @@ async def test_an_agent_serves_services_and_names_again_after_a_kill_even_withou
                 assert node['metadata']['annotations']['dns.kubeling.dev/address'] == f'{NET}.211:10053'
                 assert f'127.0.0.1:{world.node_port + 1}' in node['metadata']['annotations'][RESERVED_ANNOTATION]
                 saved = tmp_path / 'n1' / 'services.json'
-                await until(lambda: saved.exists() and f'{NET}.212' in saved.read_text())
+                await until(saved.exists)
+                # The Service and its slice come through two watches, and a write may fall between them.
+                await until(saved.read_text, lambda text: f'"{address}"' in text and f'"{NET}.212"' in text)
                 await world.kill('knode')
                 assert not listens(address, 18080)
                 world.processes['kapi'].send_signal(signal.SIGSTOP)
