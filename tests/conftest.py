@@ -17,7 +17,7 @@ from tests.support.kubectl import KUBECTL
 from tests.support.needs import ADMINISTRATORS_PATH
 
 __all__ = ['registry']
-pytest_plugins = ['tests.support.garbage', 'tests.support.selection']
+pytest_plugins = ['tests.support.garbage', 'tests.support.logs', 'tests.support.selection']
 
 WHOLE_ROOMS = ('tests/conformance/', 'tests/bench/', 'tests/testing/')
 WHOLE_FIXTURES = frozenset({'_kubeling_runner', 'shared_cluster', 'authority', 'pki', 'stores', 'config_of[kapi]'})

@@ -98,6 +98,11 @@ def test_a_leak_fails_the_test_that_made_it_and_no_later_one(run):
     assert 'unclosed <socket.socket' in text
 
 
+def test_a_failed_test_shows_the_end_of_its_logs(run):
+    text = "def test_it(tmp_path):\n    (tmp_path / 'a.log').write_text(str(6 * 7) + ' is wrong')\n    assert 0"
+    assert re.search(r'end of a\.log -+\n42 is wrong', run(text, '-p', 'tests.support.logs')[1])
+
+
 def test_an_error_in_a_test_s_server_fails_the_test_unless_its_client_hung_up():
     class Failing(socketserver.StreamRequestHandler):
         def handle(self):

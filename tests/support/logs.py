@@ -1,0 +1,23 @@
+"""A pytest plugin that adds the logs of a failed test's processes to its report, because CI keeps no files."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+
+import pytest
+
+FILES_MAX, LINES_MAX, LINE_MAX = 4, 12, 300
+PLACES = ('*.log', '*/*.log', '*/logs/*.log')
+"""Where a test's own processes and its clusters write. Deeper folders hold images and volumes."""
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    folder = getattr(item, 'funcargs', {}).get('tmp_path')
+    if report.failed and folder is not None:
+        files = {file for place in PLACES for file in folder.glob(place) if file.is_file()}
+        for file in sorted(files, key=lambda file: file.stat().st_mtime)[-FILES_MAX:]:
+            lines = file.read_text(errors='replace').splitlines()[-LINES_MAX:]
+            report.sections.append((f'end of {file.relative_to(folder)}', '\n'.join(line[:LINE_MAX] for line in lines)))
+    return report
