@@ -47,12 +47,17 @@ async def essential(name: str, coro: Coroutine[Any, Any, object]) -> NoReturn:
 
 async def restarting(name: str, start: Callable[[], Awaitable[object]], backoff: Backoff) -> NoReturn:
     """Run `start` again each time it raises or returns, after a growing pause; cancellation passes through."""
-    while True:
+
+    async def attempt() -> None:
         try:
             await start()
             log.warning('task returned', task=name)
         except Exception as e:
             log.warning('task failed', task=name, err=f'{type(e).__name__}: {e}', exc_info=backoff.attempts == 0)
+
+    while True:
+        async with asyncio.TaskGroup() as group:  # in this task, an error in a clean-up would replace the cancellation
+            group.create_task(attempt(), name=name)
         await asyncio.sleep(backoff.next())
 
 
@@ -80,13 +85,17 @@ def start_detached(name: str, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
 
 
 async def stop(*tasks: asyncio.Task[Any] | None) -> None:
-    """Cancel and await; raises what a task raised other than its cancellation."""
-    live = [t for t in tasks if t is not None]
+    """Cancel and await. Raises what a task raised other than its cancellation, and the caller's own cancellation."""
+    caller = asyncio.current_task()
+    assert caller is not None
+    live, requests = [t for t in tasks if t is not None], caller.cancelling()
     for t in live:
         t.cancel()
     for t in live:
         with contextlib.suppress(asyncio.CancelledError):
             await t
+    if caller.cancelling() > requests:
+        raise asyncio.CancelledError
 
 
 async def until_signalled(main: Coroutine[Any, Any, object]) -> int:

@@ -90,3 +90,47 @@ def test_a_backoff_doubles_up_to_its_cap_and_starts_anew_after_a_reset() -> None
     assert [backoff.next() for _ in range(5)] == [1.0, 2.0, 4.0, 5.0, 5.0]
     backoff.reset()
     assert backoff.next() == 1.0
+
+
+async def test_a_task_that_is_cancelled_while_it_stops_another_one_ends() -> None:
+    ending = asyncio.Event()
+
+    async def slow_to_end() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            ending.set()
+            await asyncio.Event().wait()
+
+    async def owner() -> str:
+        child = asyncio.create_task(slow_to_end())
+        await asyncio.sleep(0)
+        await stop(child)
+        return 'it went on'
+
+    task = asyncio.create_task(owner())
+    await ending.wait()
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+
+
+async def test_a_restarting_task_that_fails_while_it_is_cancelled_does_not_start_again() -> None:
+    running, runs = asyncio.Event(), 0
+
+    async def fails_to_clean_up() -> None:
+        nonlocal runs
+        runs += 1
+        if runs > 1:
+            task.cancel()
+            return
+        try:
+            running.set()
+            await asyncio.Event().wait()
+        finally:
+            raise OSError('not closed')
+
+    task = asyncio.create_task(restarting('t', fails_to_clean_up, Backoff(0.001, 0.001, random.Random(1))))
+    await running.wait()
+    await stop(task)
+    assert runs == 1
