@@ -15,6 +15,7 @@ from kcore.process import Ready
 from kcore.tasks import DataLost, causes, start_essential
 from kstore import datadir
 from kstore.config import StoreConfig
+from kstore.door.entrance import Entrance
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
 from kstore.errors import Corrupt
@@ -72,6 +73,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
     claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     member = Member(config, env, Engine(backend))
+    member.guests = Entrance(member, env)
     member.verifier.urgent = backend.converted  # the checksums cannot tell what was damaged before
     try:
         claim()
@@ -120,4 +122,4 @@ def tls_identity(config: StoreConfig, env: Env) -> Identity | None:
     """
     if config.tls_cert is None or config.tls_key is None or config.tls_ca is None:
         return None
-    return Identity(env, (config.tls_cert, config.tls_key), (config.tls_ca,))
+    return Identity(env, (config.tls_cert, config.tls_key), (config.tls_ca,), protocols=('h2', 'http/1.1'))

@@ -35,12 +35,8 @@ HELLO_BYTES_MAX = 4 * 1024
 ITEMS_MAX = 1 << 17
 """Longest array or map in a frame."""
 
-_OTHER_PROTOCOLS = {
-    (b'PRI ',): "gRPC (HTTP/2): this store does not speak etcd's protocol; use `python -m kstore` instead of etcdctl",
-    (b'GET ', b'PUT ', b'POST', b'HEAD', b'DELE'): 'HTTP: /health and /metrics are served at the address of --http',
-    (b'\x16\x03',): 'TLS: this member was started without --tls-cert',
-}
-"""The first bytes of protocols that are sent to a store's port by mistake."""
+_TLS = b'\x16\x03'
+"""The first bytes of a TLS client."""
 
 _LENGTH = struct.Struct('>I')
 _pack_length = _LENGTH.pack
@@ -185,10 +181,8 @@ class FrameReader:
         return payloads
 
     def _explain(self, length: int) -> str:
-        if self._limit == HELLO_BYTES_MAX:
-            for start, reason in _OTHER_PROTOCOLS.items():
-                if _pack_length(length).startswith(start):
-                    return reason
+        if self._limit == HELLO_BYTES_MAX and _pack_length(length).startswith(_TLS):
+            return 'TLS: this member was started without --tls-cert'
         return f'frame of {length} bytes is over the limit of {self._limit}'
 
 

@@ -23,8 +23,8 @@ from kapi.server.connection import Connection, Serve
 from kcore import tasks
 from kcore.network.http2.fields import OF_CONNECTION, Field, Head
 from kcore.network.http2.frames import Code, StreamViolation
-from kcore.network.http2.server import STREAMS_MAX, ServerConnection
-from kcore.network.http2.streams import Stream
+from kcore.network.http2.server import ServerConnection
+from kcore.network.http2.streams import STREAMS_MAX, Stream
 
 log = structlog.get_logger('kapi.listener')
 

@@ -84,12 +84,23 @@ class Outbox:
             self._schedule()
 
 
+class Guests(Protocol):
+    """Serves the clients that speak gRPC or HTTP."""
+
+    def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
+        """Become the protocol of a connection, of which the bytes `first` have been read."""
+
+    def close(self) -> None:
+        """End all calls and connections at once."""
+
+
 class Handler(Protocol):
     """The interface that a connection needs of its member."""
 
     hub: Hub
     store: Store
     outbox: Outbox
+    guests: Guests | None
 
     def hello(self, theirs: Hello) -> Hello:
         """Answer the other side's hello with ours. Raises ProtocolError if the two must not talk to each other."""
@@ -121,6 +132,8 @@ class Connection(asyncio.Protocol):
         self._receive: Callable[[bytes], None] = self._on_hello
         self._timer: asyncio.TimerHandle | None = None
         self._stuck = False
+        self._first: bytes | None = b''
+        """What has arrived while the protocol is still unknown; None once it is ours."""
         self.writable = False
         """Whether events may be queued; False while the client does not read."""
         self.peer = 0
@@ -139,6 +152,8 @@ class Connection(asyncio.Protocol):
         self._handler.opened(self)
 
     def data_received(self, data: bytes) -> None:
+        if self._first is not None and not (data := self._sniff(self._first + data)):
+            return
         try:
             for payload in self._reader.feed(data):
                 self._receive(payload)
@@ -231,6 +246,18 @@ class Connection(asyncio.Protocol):
                     self._transport.pause_reading()
 
     # -- receiving -----------------------------------------------------------------------------------------------
+
+    def _sniff(self, first: bytes) -> bytes:
+        """Hand the connection over if it begins with the method of an HTTP request. Returns the bytes that are ours."""
+        if self._handler.guests is None or not first[:1].isupper():
+            self._first = None
+            return first
+        self._first = first
+        if len(first) >= len(b'PRI') and self._transport is not None and self._timer is not None:
+            self._first = None
+            self._timer.cancel()
+            self._handler.guests.accept(self._transport, first, self.connection_lost)
+        return b''
 
     def _no_hello(self) -> None:
         log.warning('connection refused', client=self.name, err='no hello in time')

@@ -23,7 +23,7 @@ from kstore.errors import Corrupt, ProtocolError, Stopped
 from kstore.member.admin import Admin
 from kstore.member.backups import Backups
 from kstore.member.barrier import ReadBarrier
-from kstore.member.connection import Connection, Outbox
+from kstore.member.connection import Connection, Guests, Outbox
 from kstore.member.leader import Leader, Service
 from kstore.member.leasekeeper import LeaseKeeper
 from kstore.member.requests import Requests
@@ -102,6 +102,7 @@ class Member:
         )  # fmt: skip
 
         self.outbox = Outbox()
+        self.guests: Guests | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
         self._serving = True
         self.leader_changes = 0
@@ -148,6 +149,8 @@ class Member:
     def stop_serving(self) -> None:
         """Close all connections, also those that are still being accepted."""
         self._serving = False
+        if self.guests is not None:
+            self.guests.close()
         for connection in tuple(self.connections):
             connection.close()
 

@@ -306,6 +306,10 @@ class Node:
         return self._core is not None and self._core.leading is not None
 
     @property
+    def is_learner(self) -> bool:
+        return self._core is not None and self.config.id in self._core.conf.learners
+
+    @property
     def term(self) -> int:
         return 0 if self._core is None else self._core.term
 

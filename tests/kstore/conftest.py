@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
 
+from kcore.config import split_address
 from kcore.env import Env
+from kcore.etcd.client import Client
 from kstore import server
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
@@ -39,6 +42,7 @@ class LocalStores:
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self.addresses = {i: f'127.0.0.1:{free_port()}' for i in range(1, members + 1)}
         self._clients: list[StoreClient] = []
+        self._etcd_clients: list[Client] = []
         self.options: dict[str, object] = {}
 
     @property
@@ -90,12 +94,19 @@ class LocalStores:
         self._clients.append(client)
         return client
 
+    async def etcd(self, i: int = 1, tls: ssl.SSLContext | None = None) -> Client:
+        """A client of etcd's protocol, connected to one member."""
+        self._etcd_clients.append(await Client.connect(self._env, *split_address(self.addresses[i]), tls=tls))
+        return self._etcd_clients[-1]
+
     async def leader(self) -> int:
         client = await self.client()
         await client.revision()
         return int((await client.status())['leader'])
 
     async def close(self) -> None:
+        for etcd in self._etcd_clients:
+            etcd.close()
         for client in self._clients:
             await client.close()
         for i in tuple(self._tasks):

@@ -71,8 +71,6 @@ async def test_an_answer_is_sent_before_events_unless_its_connection_also_has_a_
 @pytest.mark.parametrize(
     ('greeting', 'reason'),
     [
-        (b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', "does not speak etcd's protocol"),
-        (b'GET /health HTTP/1.1\r\n\r\n', '--http'),
         (b'\x16\x03\x01\x02\x00\x01', 'without --tls-cert'),
         (b'\x00\x01\x00\x00', 'frame of 65536 bytes is over the limit of 4096'),
     ],

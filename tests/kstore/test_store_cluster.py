@@ -114,7 +114,7 @@ async def test_a_long_range_comes_in_pieces_at_one_revision(stores: Stores):
 
 
 @pytest.mark.parametrize(
-    'garbage', [b'GET / HTTP/1.1\r\n\r\n', b'\x00\x00\x00\x05hello', b'\x00\x00\x00\x01\xc1', b'\xff' * 64]
+    'garbage', [b'get / http/1.1\r\n\r\n', b'\x00\x00\x00\x05hello', b'\x00\x00\x00\x01\xc1', b'\xff' * 64]
 )
 async def test_garbage_on_a_connection_closes_only_that_connection(stores: Stores, garbage: bytes):
     store = await stores(1)

@@ -15,8 +15,8 @@ from kapi.storage.etcd import messages
 from kapi.storage.etcd.settings import Settings
 from kcore.backoff import Backoff
 from kcore.env import Env
-from kcore.network import grpc
-from kcore.network.grpc import Channel, GrpcError
+from kcore.network.grpc.client import Channel, Metadata
+from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.tls import Identity
 from kcore.protobuf import by_number, message
 
@@ -38,7 +38,7 @@ ERRORS: dict[str, type[StorageError]] = {
     'lease not found': StorageUnavailable,
 }
 STALE_TOKEN = ('invalid auth token', 'revision of auth store is old', 'user name is empty')
-TRANSIENT = (grpc.CANCELLED, grpc.UNKNOWN, grpc.DEADLINE_EXCEEDED, grpc.UNAVAILABLE)
+TRANSIENT = (Code.CANCELLED, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE)
 
 
 class Denied(StorageError):
@@ -137,7 +137,7 @@ class Client:
         # stale token from a lack of rights there. A read of the same keys logs in again, or raises Denied.
         await self.range(key, end, limit=1, patience_s=LIST_S)
 
-    def _metadata(self, path: bytes) -> grpc.Metadata:
+    def _metadata(self, path: bytes) -> Metadata:
         """The gRPC metadata of a call.
 
         With `hasleader`, a member that is cut off refuses calls and ends its watches.

@@ -1,1 +1,1 @@
-"""The server's side of HTTP/2, for any application: streams with flow control and trailers. Source: RFC 9113."""
+"""HTTP/2 for any application: streams with flow control and trailers. Source: RFC 9113."""

@@ -11,6 +11,7 @@ from hpack.hpack import encode_integer
 from kcore.network.http2.frames import StreamViolation
 
 Field = tuple[bytes, bytes]
+Fields = tuple[Field, ...]
 OF_CONNECTION = frozenset({b'connection', b'keep-alive', b'proxy-connection', b'transfer-encoding', b'upgrade'})
 """Headers that HTTP/2 forbids."""
 NO_TABLE = b'\x20'

@@ -31,12 +31,13 @@ class Code(IntEnum):
     STREAM_CLOSED = 5
     FRAME_SIZE_ERROR = 6
     REFUSED_STREAM = 7
+    CANCEL = 8
     COMPRESSION_ERROR = 9
     ENHANCE_YOUR_CALM = 11
 
 
 class Violation(Exception):
-    """The client broke a rule or passed a limit, which ends the connection."""
+    """The peer broke a rule or passed a limit, which ends the connection."""
 
     def __init__(self, why: str, code: Code = Code.PROTOCOL_ERROR) -> None:
         super().__init__(why)

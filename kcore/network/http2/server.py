@@ -1,74 +1,35 @@
-"""One connection of a server: it reads frames, keeps the limits, and hands each request to a subclass."""
+"""One connection of a server: it checks each request, and hands it to a subclass."""
 
 from __future__ import annotations
 
 import asyncio
-from abc import ABC, abstractmethod
-from collections import deque
-from typing import cast
+from abc import abstractmethod
 
-import hpack
 import structlog
 
 from kcore.network.http2 import fields, frames
-from kcore.network.http2.fields import Field, Head
-from kcore.network.http2.frames import END_STREAM, HEAD, ID_MASK, PREFACE, Code, StreamViolation, Violation, frame
-from kcore.network.http2.streams import STREAM_WINDOW, Output, Stream
+from kcore.network.http2.connection import Connection
+from kcore.network.http2.fields import Fields, Head
+from kcore.network.http2.frames import PREFACE, Code, StreamViolation, Violation, frame
+from kcore.network.http2.streams import Limits, Stream
 
 log = structlog.get_logger('kcore.http2')
 
-STREAMS_MAX = 100
-"""Most open streams on a connection (kube-apiserver's figure). Clients open another connection for more."""
-HEAD_BYTES_MAX = 128 * 1024
-"""The size limit of a request's headers, before and after decompression."""
-CONNECTION_WINDOW = 4 * 1024 * 1024
-"""The connection's receive window. It is always refilled, so that a throttled stream does not stall the others."""
-FRAMES_AT_ONCE = 128
-"""Most frames handled in one event-loop iteration. Further ones wait for the next."""
-HELD_BYTES_MAX = 64 * 1024
-"""Reading pauses beyond this many bytes of waiting input, or of output added to a full socket."""
-SMALL_BYTES = 64
-"""A smaller piece of a body costs credit, unless it is the last."""
-_OUR_SETTINGS = frames.settings({
-    frames.MAX_CONCURRENT_STREAMS: STREAMS_MAX, frames.INITIAL_WINDOW_SIZE: STREAM_WINDOW,
-    frames.MAX_HEADER_LIST_SIZE: HEAD_BYTES_MAX,
-})  # fmt: skip
+DEFAULT = Limits()
 
 
-class ServerConnection(asyncio.Protocol, ABC):
-    def __init__(self, transport: asyncio.Transport) -> None:
+class ServerConnection(Connection):
+    def __init__(self, transport: asyncio.Transport, limits: Limits = DEFAULT) -> None:
         """Becomes the protocol of a transport from which nothing has been read."""
-        self.transport = transport
-        self.streams: dict[int, Stream] = {}
-        self._output = Output(transport, self._forget)
-        self._loop = self._output.loop
-        self.head_since: float | None = self._loop.time()
-        """Since when the first request, or the rest of a request's headers, is awaited."""
-        self._decoder = hpack.Decoder(HEAD_BYTES_MAX)
-        self._input = b''
-        self._expected = PREFACE
-        self._has_settings = self._is_held = self._is_backlogged = self._is_paused = self._has_turn = False
-        self._is_ending = self._is_closed = False
-        self._highest = self._accepted = self._unacknowledged = 0
-        self._abandoned: deque[int] = deque(maxlen=2 * STREAMS_MAX)
-        """Streams that we closed while the client could still send on them."""
-        self._block, self._block_stream, self._block_flags = b'', 0, 0
-        """Headers that continue in the next frame."""
+        super().__init__(limits, PREFACE)
+        self._last: tuple[Fields, Head] | None = None
+        """The last request's headers, which the next one often repeats."""
         transport.set_protocol(self)
-        more = (CONNECTION_WINDOW - frames.FIRST_WINDOW).to_bytes(4)
-        self._output.add(_OUR_SETTINGS + frame(frames.WINDOW_UPDATE, 0, 0, more))
+        self._greet(transport, b'', {frames.MAX_CONCURRENT_STREAMS: limits.streams})
 
     @abstractmethod
     def on_request(self, stream: Stream, head: Head) -> None:
-        """Set the stream's receiver, or raise StreamViolation."""
-
-    def may_read(self) -> bool:
-        """Whether the next request may be read. After False, nothing is read until `read` is called."""
-        return True
-
-    def read(self) -> None:
-        self._has_turn = True
-        self._read_on()
+        """Set the stream's receiver, or raise StreamViolation. Requests may share a head, so do not change it."""
 
     def close(self, code: Code = Code.NO_ERROR, why: str = '') -> None:
         """Take no more requests. Without an error, open streams may finish."""
@@ -81,222 +42,32 @@ class ServerConnection(asyncio.Protocol, ABC):
             self.transport.close()
             self._lose_streams()
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._is_ending = self._is_closed = True
-        self._lose_streams()
+    def _on_violation(self, violation: Violation) -> None:
+        log.info('connection was closed', why=str(violation), peer=str(self.transport.get_extra_info('peername')))
+        self.close(violation.code, str(violation))
 
-    def pause_writing(self) -> None:
-        self._output.is_full = True
+    def _on_ending(self) -> None:
+        self.close()
 
-    def resume_writing(self) -> None:
-        self._output.is_full, self._output.backlog = False, 0
-        self._loop.call_soon(self._write_on)
-
-    def data_received(self, data: bytes) -> None:
-        if not self._is_closed:
-            self._input += data
-            self._parse()
-
-    def _write_on(self) -> None:
-        if self._is_backlogged:
-            self._is_backlogged = False
-            self._read_on()
-        self._output.pump()
-
-    def _read_on(self) -> None:
-        self._is_held = False
-        self._parse()
-
-    def _parse(self) -> None:
-        if not self._is_held:
-            try:
-                self._input = self._input[self._read_frames(self._input) :]
-            except Violation as e:
-                log.info('connection was closed', why=str(e), peer=str(self.transport.get_extra_info('peername')))
-                self._input = self._block = b''
-                self.close(e.code, str(e))
-        if self._is_paused != (len(self._input) > HELD_BYTES_MAX) and not self.transport.is_closing():
-            self._is_paused = not self._is_paused
-            (self.transport.pause_reading if self._is_paused else self.transport.resume_reading)()
-
-    def _read_frames(self, data: bytes) -> int:
-        """Handle the frames in `data`, and return the number of bytes used. Raises Violation."""
-        at = min(len(self._expected), len(data))
-        if at:
-            if data[:at] != self._expected[:at]:
-                raise Violation('the preface is wrong')
-            self._expected = self._expected[at:]
-        for _ in range(FRAMES_AT_ONCE):
-            if len(data) - at < HEAD.size or self._is_closed:
-                return at
-            first, flags, number = HEAD.unpack_from(data, at)
-            kind, size = first & 0xFF, first >> 8
-            if size > frames.FRAME_BYTES_MAX:
-                raise Violation('a frame is too large', Code.FRAME_SIZE_ERROR)
-            if (end := at + HEAD.size + size) > len(data):
-                return at
-            self._is_backlogged = self._output.backlog > HELD_BYTES_MAX
-            if self._is_backlogged or (kind == frames.HEADERS and not (self._has_turn or self.may_read())):
-                self._is_held = True
-                return at
-            self._has_turn = False
-            try:
-                self._on_frame(kind, flags, number & ID_MASK, data[at + HEAD.size : end])
-            except StreamViolation as e:
-                self._refuse(number & ID_MASK, e.code)
-            at = end
-        self._is_held = True
-        self._loop.call_soon(self._read_on)
-        return at
-
-    def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        frames.check(kind, number, len(payload))
-        if not self._has_settings and kind != frames.SETTINGS:
-            raise Violation('the first frame must have the settings')
-        if self._block_stream != (number if kind == frames.CONTINUATION else 0):
-            raise Violation('the frames of a block of headers must follow each other')
-        if kind == frames.HEADERS:
-            self._on_headers(flags, number, frames.unpadded(flags, payload))
-        elif kind == frames.DATA:
-            self._on_data(flags, number, payload)
-        else:
-            self._output.charge(1)
-            self._on_control(kind, flags, number, payload)
-
-    def _on_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        match kind:
-            case frames.WINDOW_UPDATE:
-                self._on_window(number, int.from_bytes(payload) & ID_MASK)
-            case frames.CONTINUATION:
-                self._on_block(flags, payload)
-            case frames.RST_STREAM if stream := self._stream(number):
-                stream.is_received = True
-                stream.lose()
-            case frames.PING if not flags & frames.ACK:
-                self._output.add(frame(frames.PING, frames.ACK, 0, payload))
-            case frames.SETTINGS if flags & frames.ACK:
-                if payload:
-                    raise Violation('an acknowledgement has settings', Code.FRAME_SIZE_ERROR)
-            case frames.SETTINGS:
-                self._on_settings(frames.read_settings(payload))
-            case frames.PRIORITY if int.from_bytes(payload[:4]) & ID_MASK == number:
-                raise Violation('a stream depends on itself')
-            case frames.GOAWAY:
-                self.close()
-
-    def _on_headers(self, flags: int, number: int, payload: bytes) -> None:
-        self._block_stream, self._block_flags = number, flags
-        if flags & frames.HAS_PRIORITY:
-            if len(payload) < 5:
-                raise Violation('the priority is cut off', Code.FRAME_SIZE_ERROR)
-            if int.from_bytes(payload[:4]) & ID_MASK == number:
-                raise Violation('a stream depends on itself')
-            payload = payload[5:]
-        self._on_block(flags, payload)
-
-    def _on_block(self, flags: int, payload: bytes) -> None:
-        self._block += payload
-        if len(self._block) > HEAD_BYTES_MAX:
-            raise Violation('the headers are too large', Code.ENHANCE_YOUR_CALM)
-        if not flags & frames.END_HEADERS:
-            self.head_since = self.head_since or self._loop.time()
-            return
-        block, number = self._block, self._block_stream
-        self._block, self._block_stream, self.head_since = b'', 0, None
-        if fields.RESIZES_THRICE(block):
-            raise Violation('the table is resized too often', Code.ENHANCE_YOUR_CALM)
-        try:
-            found = cast('list[Field]', self._decoder.decode(block, raw=True))
-        except hpack.OversizedHeaderListError:
-            raise Violation('the headers are too large', Code.ENHANCE_YOUR_CALM) from None
-        except hpack.HPACKError:
-            raise Violation('the headers cannot be decoded', Code.COMPRESSION_ERROR) from None
-        if cost := (len(block) >> 12) + (len(found) >> 6):  # decoding is slow, and must not be all that we do
-            self._output.charge(16 * cost)
+    def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
         if number > self._highest and number % 2:
-            self._open(number, found)
+            self._open(number, found, is_whole=end)
         elif stream := self._receiving(number):
-            if not self._block_flags & END_STREAM:
+            if not end:
                 raise StreamViolation('trailers must end the stream')
             for name, value in found:
                 fields.check_field(name, value)
-            stream.receive_end(found)
+            stream.receive_end(list(found))
 
-    def _open(self, number: int, found: list[Field]) -> None:
+    def _open(self, number: int, found: Fields, *, is_whole: bool) -> None:
         self._highest = number
-        if self._is_ending or len(self.streams) >= STREAMS_MAX:
+        if self._is_ending or len(self.streams) >= self._output.limits.streams:
             raise StreamViolation('there is no room', Code.REFUSED_STREAM)
-        head, is_whole = fields.request_head(found), bool(self._block_flags & END_STREAM)
+        if self._last is None or self._last[0] is not found:
+            self._last = found, fields.request_head(found)
+        head = self._last[1]
         if is_whole and head.length:
             raise StreamViolation('the body is shorter than its Content-Length')
         self._accepted = number
         stream = self.streams[number] = Stream(self._output, number, head.length, is_received=is_whole)
         self.on_request(stream, head)
-
-    def _on_data(self, flags: int, number: int, payload: bytes) -> None:
-        data = frames.unpadded(flags, payload)
-        self._unacknowledged += len(payload)
-        if self._unacknowledged >= CONNECTION_WINDOW // 2:
-            self._output.add(frame(frames.WINDOW_UPDATE, 0, 0, self._unacknowledged.to_bytes(4)))
-            self._unacknowledged = 0
-        if stream := self._receiving(number):
-            stream.receive(data, len(payload))
-            if flags & END_STREAM:
-                stream.receive_end()
-            elif len(data) < SMALL_BYTES:
-                self._output.charge(1)
-
-    def _on_window(self, number: int, size: int) -> None:
-        if not number:
-            self._output.window += size
-            if not size or self._output.window > frames.WINDOW_MAX:
-                raise Violation('the window is invalid', Code.FLOW_CONTROL_ERROR if size else Code.PROTOCOL_ERROR)
-        elif stream := self._stream(number):
-            if not size:
-                raise StreamViolation('a window cannot grow by nothing')
-            stream.widen(size)
-        self._output.pump()
-
-    def _on_settings(self, values: dict[int, int]) -> None:
-        output, self._has_settings = self._output, True
-        if change := values.get(frames.INITIAL_WINDOW_SIZE, output.first_window) - output.first_window:
-            output.first_window += change
-            try:
-                for stream in self.streams.values():
-                    stream.widen(change)
-            except StreamViolation as e:
-                raise Violation(str(e), e.code) from None
-        output.add(frame(frames.SETTINGS, frames.ACK, 0))
-        output.pump()
-
-    def _stream(self, number: int) -> Stream | None:
-        """The stream with this number; None if it is closed. Raises Violation if it was never opened."""
-        if number > self._highest or not number % 2:
-            raise Violation(f'stream {number} was never opened')
-        return self.streams.get(number)
-
-    def _receiving(self, number: int) -> Stream | None:
-        """The stream that a frame is for; None if we closed it and the client may not know yet. Raises Violation."""
-        stream = self._stream(number)
-        if stream is None:
-            if number not in self._abandoned:
-                raise Violation(f'stream {number} is closed', Code.STREAM_CLOSED)
-            self._output.charge(1)
-        elif stream.is_received:
-            raise StreamViolation('the request has ended', Code.STREAM_CLOSED)
-        return stream
-
-    def _refuse(self, number: int, code: Code) -> None:
-        self._output.charge(1)
-        (self.streams.get(number) or Stream(self._output, number, None, is_received=False)).reset(code)
-
-    def _forget(self, stream: Stream) -> None:
-        self.streams.pop(stream.number, None)
-        if not stream.is_received:
-            self._abandoned.append(stream.number)
-        if self._is_ending:
-            self.close()
-
-    def _lose_streams(self) -> None:
-        while self.streams:
-            self.streams.popitem()[1].lose()

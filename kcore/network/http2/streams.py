@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol
+from collections import OrderedDict, deque
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol
 
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.fields import Field
@@ -18,6 +18,19 @@ FLUSH_BYTES = 64 * 1024
 CREDIT_MAX, CREDIT_PER_S = 2_000, 500
 """The client's budget of frames that are neither a request nor its body.
 What the server sends earns more, for window updates and pings."""
+STREAMS_MAX = 100
+"""Most open streams on a connection (kube-apiserver's figure). Clients open another connection for more."""
+Block = Sequence[Field] | bytes
+"""Header fields, or what `fields.encode` has made of them."""
+
+
+class Limits(NamedTuple):
+    """What one side of a connection allows the other."""
+
+    streams: int = STREAMS_MAX
+    window: int = STREAM_WINDOW
+    credits: int = 1
+    """The multiple of CREDIT_MAX and CREDIT_PER_S."""
 
 
 class Receiver(Protocol):
@@ -26,7 +39,7 @@ class Receiver(Protocol):
     def on_data(self, data: bytes) -> None: ...
 
     def on_end(self, trailers: Sequence[Field]) -> None:
-        """Called when the whole request has arrived."""
+        """Called when the whole body has arrived."""
 
     def on_lost(self) -> None:
         """The stream was reset, or its connection has ended."""
@@ -35,15 +48,17 @@ class Receiver(Protocol):
 class Output:
     """Writes frames. Streams that have data take turns with one frame each, while window and socket have room."""
 
-    def __init__(self, transport: asyncio.Transport, on_closed: Callable[[Stream], None]) -> None:
+    transport: asyncio.Transport
+
+    def __init__(self, limits: Limits, on_closed: Callable[[Stream], None]) -> None:
         self.loop = asyncio.get_running_loop()
-        self.transport, self.on_closed = transport, on_closed
+        self.limits, self.on_closed = limits, on_closed
         self.window = self.first_window = frames.FIRST_WINDOW
-        self.ready: dict[Stream, None] = {}
+        self.ready: OrderedDict[Stream, None] = OrderedDict()
         self.is_full = False
         self.backlog = 0
         """Bytes that were added since the socket is full."""
-        self.credit = float(CREDIT_MAX)
+        self.credit = float(CREDIT_MAX * limits.credits)
         self._credited_at = self.loop.time()
         self._parts: list[bytes] = []
         self._size = 0
@@ -59,8 +74,9 @@ class Output:
         if self._size >= FLUSH_BYTES:
             self.flush()
 
-    def add_fields(self, number: int, headers: Iterable[Field], *, end: bool) -> None:
-        block, self._table_size = self._table_size + fields.encode(headers), b''
+    def add_fields(self, number: int, headers: Block, *, end: bool) -> None:
+        block = self._table_size + (headers if isinstance(headers, bytes) else fields.encode(headers))
+        self._table_size = b''
         self.add(frames.header_frames(number, block, end=end))
 
     def flush(self) -> None:
@@ -70,21 +86,22 @@ class Output:
 
     def pump(self) -> None:
         while self.ready and self.window > 0 and not self.is_full:
-            stream = next(iter(self.ready))
-            del self.ready[stream]
-            stream.send_frame()
+            self.ready.popitem(last=False)[0].send_frame()
 
     def charge(self, cost: int) -> None:
         """Spend the client's credit. Raises Violation when it has sent too much that serves no request."""
-        now = self.loop.time()
-        self.credit = min(CREDIT_MAX, self.credit + (now - self._credited_at) * CREDIT_PER_S) - cost
+        now, factor = self.loop.time(), self.limits.credits
+        self.credit = min(CREDIT_MAX * factor, self.credit + (now - self._credited_at) * CREDIT_PER_S * factor) - cost
         self._credited_at = now
         if self.credit < 0:
             raise frames.Violation('too many frames serve no request', Code.ENHANCE_YOUR_CALM)
 
 
 class Stream:
-    """One request and its response: `begin`, any number of `send`, and `end`; or `reset`. A closed one ignores them."""
+    """One request and its response: `begin`, any number of `send`, and `end`; or `reset`. A closed one ignores them.
+
+    The names are the server's. A client sends its request in the same way, and receives the response.
+    """
 
     def __init__(self, output: Output, number: int, length: int | None, *, is_received: bool) -> None:
         self.number, self.receiver = number, IGNORED
@@ -92,10 +109,12 @@ class Stream:
         """Whether the request has ended."""
         self.is_closed = self.was_reset = self._is_answered = False
         self.unsent = 0
+        self.on_drained: Callable[[], None] | None = None
+        """Called when the last of the bytes that had to wait is sent."""
         self._output = output
         self._window = output.first_window
         self._chunks: deque[bytes | memoryview] = deque()
-        self._trailers: Sequence[Field] | None = None
+        self._trailers: Block | None = None
         """The response's trailers; None until the application has ended the response."""
         self._drained: asyncio.Event | None = None
         self._due = length
@@ -104,7 +123,7 @@ class Stream:
 
     # — called by the application —
 
-    def begin(self, headers: Iterable[Field], *, end: bool = False) -> None:
+    def begin(self, headers: Block, *, end: bool = False) -> None:
         """Send the response's headers. They start with `:status`, and their names are in lower case."""
         if not self.is_closed:
             self._output.add_fields(self.number, headers, end=end)
@@ -113,14 +132,19 @@ class Stream:
 
     def send(self, data: bytes) -> None:
         """Queue a part of the response's body without waiting. `drain` bounds the memory."""
-        if data and not self.is_closed:
+        output, size = self._output, len(data)
+        if not size or self.is_closed:
+            return
+        output.credit += 2
+        if self.unsent or output.is_full or size > self._window or size > output.window or size > FRAME_BYTES_MAX:
             self._chunks.append(data)
-            self.unsent += len(data)
-            self._output.credit += 2
-            self._output.ready[self] = None
-            self._output.pump()
+            self.unsent += size
+            output.ready[self] = None
+            output.pump()
+        else:
+            self._write(data)
 
-    def end(self, data: bytes = b'', trailers: Sequence[Field] = ()) -> None:
+    def end(self, data: bytes = b'', trailers: Block = ()) -> None:
         self._trailers = trailers
         if data or self._chunks:
             self.send(data)
@@ -141,7 +165,7 @@ class Stream:
     def reset(self, code: Code = Code.INTERNAL_ERROR) -> None:
         """Reset the stream. After a whole response, that only tells the client to stop sending its request."""
         if not self.is_closed:
-            code = Code.NO_ERROR if self._is_answered else code
+            code = Code.NO_ERROR if self._is_answered and code is not Code.CANCEL else code
             self._output.add(frame(frames.RST_STREAM, 0, self.number, code.to_bytes(4)))
             self.lose()
 
@@ -155,7 +179,7 @@ class Stream:
     def receive(self, data: bytes, size: int) -> None:
         """Take a part of the request's body. `size` includes the padding. Raises StreamViolation."""
         self._unacknowledged += size
-        if self._unacknowledged > STREAM_WINDOW:
+        if self._unacknowledged > self._output.limits.window:
             raise StreamViolation('the body passes its window', Code.FLOW_CONTROL_ERROR)
         if self._due is not None:
             self._due -= len(data)
@@ -192,16 +216,22 @@ class Stream:
             chunk, self._chunks[0] = view[:size], view[size:]
         else:
             self._chunks.popleft()
-        self._window -= size
         self.unsent -= size
-        output.window -= size
-        output.credit += size >> 9
-        is_last = not self.unsent and self._trailers is not None
-        output.add(frame(DATA, frames.END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
+        self._write(chunk)
         if self.unsent:
             output.ready[self] = None
             return
         self._wake()
+        if self.on_drained is not None:
+            self.on_drained()
+
+    def _write(self, chunk: bytes | memoryview) -> None:
+        output, size = self._output, len(chunk)
+        self._window -= size
+        output.window -= size
+        output.credit += size >> 9
+        is_last = not self.unsent and self._trailers is not None
+        output.add(frame(DATA, frames.END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
         if is_last and self._trailers:
             self.begin(self._trailers, end=True)
         elif is_last:
@@ -223,7 +253,7 @@ class Stream:
 
     def _close(self) -> None:
         self.is_closed = True
-        self.receiver = IGNORED  # no cycle is left for the garbage collector
+        self.receiver, self.on_drained = IGNORED, None  # no cycle is left for the garbage collector
         self._output.on_closed(self)
 
     def _wake(self) -> None:
@@ -232,7 +262,7 @@ class Stream:
             self._drained = None
 
     def _acknowledge(self) -> None:
-        is_due = self._unacknowledged >= STREAM_WINDOW // 4 and not self._is_throttled
+        is_due = self._unacknowledged >= self._output.limits.window // 4 and not self._is_throttled
         if is_due and not (self.is_closed or self.is_received):
             self._output.add(frame(frames.WINDOW_UPDATE, 0, self.number, self._unacknowledged.to_bytes(4)))
             self._unacknowledged = 0

@@ -54,7 +54,8 @@ class NodeInfo:
 
 async def call(root: NodeRoot, endpoint: str, method: str, request: bytes, timeout_s: float) -> bytes:
     """Make a unary call to the socket at a path of the node. Raises CsiError, ShimError."""
-    from kcore.network.grpc import CODE_NAMES, Channel, GrpcError  # noqa: PLC0415 — most nodes have no plugin
+    from kcore.network.grpc.client import Channel  # noqa: PLC0415 — most nodes have no plugin
+    from kcore.network.grpc.status import GrpcError  # noqa: PLC0415
 
     channel = Channel('localhost', secure=False)
     try:
@@ -68,7 +69,7 @@ async def call(root: NodeRoot, endpoint: str, method: str, request: bytes, timeo
             finally:
                 channel.close('the call has ended')
     except GrpcError as e:
-        raise CsiError(CODE_NAMES[e.code], str(e)) from e
+        raise CsiError(e.code.text, str(e)) from e
     except TimeoutError as e:
         raise CsiError('DeadlineExceeded', 'context deadline exceeded') from e
     except OSError as e:

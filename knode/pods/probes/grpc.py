@@ -1,4 +1,4 @@
-"""The gRPC health check, `grpc.health.v1.Health/Check`. Imports `h2`, so import this module late.
+"""The gRPC health check, `grpc.health.v1.Health/Check`. Imports HTTP/2, so import this module late.
 
 Source: grpc/doc/health-checking.md; the messages are those of pkg/probe/grpc/grpc.go.
 """
@@ -10,7 +10,8 @@ import asyncio
 from kcore import protobuf
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
-from kcore.network.grpc import CODE_NAMES, UNIMPLEMENTED, Channel, GrpcError
+from kcore.network.grpc.client import Channel
+from kcore.network.grpc.status import Code, GrpcError
 from knode.pods.probes.checks import user_agent
 
 CHECK = b'/grpc.health.v1.Health/Check'
@@ -38,10 +39,10 @@ async def grpc_health(
                 channel.close('the probe has ended')
     except GrpcError as e:
         text = str(e)[:SHOWN_CHARS_MAX]
-        if e.code == UNIMPLEMENTED:
+        if e.code == Code.UNIMPLEMENTED:
             what = 'this server does not implement the grpc health protocol (grpc.health.v1.Health)'
             return False, f'error: {what}: {text}'
-        return _failed(CODE_NAMES[e.code], text)
+        return _failed(e.code.text, text)
     except protobuf.ProtobufError as e:
         return _failed('Internal', f'grpc: failed to unmarshal the received message: {e}')
     except OSError as e:

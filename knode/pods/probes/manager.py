@@ -185,7 +185,7 @@ class Prober:
                 tcp = probe['tcpSocket']
                 return await tcp_connect(env, tcp.get('host') or address, port_number(c, tcp['port']), timeout_s)
             if 'grpc' in probe:
-                from knode.pods.probes.grpc import grpc_health  # noqa: PLC0415 — few pods need `h2`
+                from knode.pods.probes.grpc import grpc_health  # noqa: PLC0415 — few pods need HTTP/2
 
                 return await grpc_health(
                     env,

@@ -19,7 +19,7 @@ from kapi.storage.etcd.settings import parse
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
-from kcore.network import grpc
+from kcore.network.grpc import client as grpc
 from tests.etcd import PASSWORD, running
 from tests.kapi.storage.test_conformance import PODS, take
 

@@ -13,10 +13,11 @@ from h2 import events
 from h2.connection import H2Connection
 
 from kcore.network.http2 import fields, frames
+from kcore.network.http2.connection import FRAMES_AT_ONCE, HEAD_BYTES_MAX, HELD_BYTES_MAX
 from kcore.network.http2.fields import Field, Head
 from kcore.network.http2.frames import END_HEADERS, END_STREAM, Code, frame
-from kcore.network.http2.server import FRAMES_AT_ONCE, HEAD_BYTES_MAX, HELD_BYTES_MAX, STREAMS_MAX, ServerConnection
-from kcore.network.http2.streams import CREDIT_MAX, STREAM_WINDOW, Stream
+from kcore.network.http2.server import ServerConnection
+from kcore.network.http2.streams import CREDIT_MAX, STREAM_WINDOW, STREAMS_MAX, Stream
 
 GET = [(b':method', b'GET'), (b':scheme', b'https'), (b':path', b'/'), (b':authority', b'x')]
 OK = [(b':status', b'200')]

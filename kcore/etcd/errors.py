@@ -1,0 +1,80 @@
+"""etcd's errors: `raise errors.EMPTY_KEY()`. Clients recognise them by their exact text.
+
+Source: etcd's api/v3rpc/rpctypes/error.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from kcore.network.grpc.status import Code, GrpcError
+
+
+def _error(code: Code, text: str) -> Callable[[], GrpcError]:
+    return partial(GrpcError, code, f'etcdserver: {text}')
+
+
+EMPTY_KEY = _error(Code.INVALID_ARGUMENT, 'key is not provided')
+KEY_NOT_FOUND = _error(Code.INVALID_ARGUMENT, 'key not found')
+VALUE_PROVIDED = _error(Code.INVALID_ARGUMENT, 'value is provided')
+LEASE_PROVIDED = _error(Code.INVALID_ARGUMENT, 'lease is provided')
+TOO_MANY_OPS = _error(Code.INVALID_ARGUMENT, 'too many operations in txn request')
+DUPLICATE_KEY = _error(Code.INVALID_ARGUMENT, 'duplicate key given in txn request')
+COMPACTED = _error(Code.OUT_OF_RANGE, 'mvcc: required revision has been compacted')
+FUTURE_REV = _error(Code.OUT_OF_RANGE, 'mvcc: required revision is a future revision')
+NO_SPACE = _error(Code.RESOURCE_EXHAUSTED, 'mvcc: database space exceeded')
+LEASE_NOT_FOUND = _error(Code.NOT_FOUND, 'requested lease not found')
+LEASE_EXIST = _error(Code.FAILED_PRECONDITION, 'lease already exists')
+LEASE_TTL_TOO_LARGE = _error(Code.OUT_OF_RANGE, 'too large lease TTL')
+WATCH_CANCELED = _error(Code.CANCELLED, 'watch canceled')
+MEMBER_EXIST = _error(Code.FAILED_PRECONDITION, 'member ID already exist')
+PEER_URL_EXIST = _error(Code.FAILED_PRECONDITION, 'Peer URLs already exists')
+MEMBER_NOT_ENOUGH_STARTED = _error(
+    Code.FAILED_PRECONDITION, 're-configuration failed due to not enough started members'
+)
+MEMBER_BAD_URLS = _error(Code.INVALID_ARGUMENT, 'given member URLs are invalid')
+MEMBER_NOT_FOUND = _error(Code.NOT_FOUND, 'member not found')
+MEMBER_NOT_LEARNER = _error(Code.FAILED_PRECONDITION, 'can only promote a learner member')
+LEARNER_NOT_READY = _error(Code.FAILED_PRECONDITION, 'can only promote a learner member which is in sync with leader')
+TOO_MANY_LEARNERS = _error(Code.FAILED_PRECONDITION, 'too many learner members in cluster')
+CLUSTER_ID_MISMATCH = _error(Code.FAILED_PRECONDITION, 'cluster ID mismatch')
+REQUEST_TOO_LARGE = _error(Code.INVALID_ARGUMENT, 'request is too large')
+REQUEST_TOO_MANY_REQUESTS = _error(Code.RESOURCE_EXHAUSTED, 'too many requests')
+ROOT_USER_NOT_EXIST = _error(Code.FAILED_PRECONDITION, 'root user does not exist')
+ROOT_ROLE_NOT_EXIST = _error(Code.FAILED_PRECONDITION, 'root user does not have root role')
+USER_ALREADY_EXIST = _error(Code.FAILED_PRECONDITION, 'user name already exists')
+USER_EMPTY = _error(Code.INVALID_ARGUMENT, 'user name is empty')
+USER_NOT_FOUND = _error(Code.FAILED_PRECONDITION, 'user name not found')
+ROLE_ALREADY_EXIST = _error(Code.FAILED_PRECONDITION, 'role name already exists')
+ROLE_NOT_FOUND = _error(Code.FAILED_PRECONDITION, 'role name not found')
+ROLE_EMPTY = _error(Code.INVALID_ARGUMENT, 'role name is empty')
+AUTH_FAILED = _error(Code.INVALID_ARGUMENT, 'authentication failed, invalid user ID or password')
+PERMISSION_NOT_GIVEN = _error(Code.INVALID_ARGUMENT, 'permission not given')
+PERMISSION_DENIED = _error(Code.PERMISSION_DENIED, 'permission denied')
+ROLE_NOT_GRANTED = _error(Code.FAILED_PRECONDITION, 'role is not granted to the user')
+PERMISSION_NOT_GRANTED = _error(Code.FAILED_PRECONDITION, 'permission is not granted to the role')
+AUTH_NOT_ENABLED = _error(Code.FAILED_PRECONDITION, 'authentication is not enabled')
+INVALID_AUTH_TOKEN = _error(Code.UNAUTHENTICATED, 'invalid auth token')
+INVALID_AUTH_MGMT = _error(Code.INVALID_ARGUMENT, 'invalid auth management')
+AUTH_OLD_REVISION = _error(Code.INVALID_ARGUMENT, 'revision of auth store is old')
+NO_LEADER = _error(Code.UNAVAILABLE, 'no leader')
+NOT_LEADER = _error(Code.FAILED_PRECONDITION, 'not leader')
+LEADER_CHANGED = _error(Code.UNAVAILABLE, 'leader changed')
+NOT_CAPABLE = _error(Code.UNAVAILABLE, 'not capable')
+STOPPED = _error(Code.UNAVAILABLE, 'server stopped')
+TIMEOUT = _error(Code.UNAVAILABLE, 'request timed out')
+TIMEOUT_DUE_TO_LEADER_FAIL = _error(Code.UNAVAILABLE, 'request timed out, possibly due to previous leader failure')
+TIMEOUT_DUE_TO_CONNECTION_LOST = _error(Code.UNAVAILABLE, 'request timed out, possibly due to connection lost')
+TIMEOUT_WAIT_APPLIED_INDEX = _error(Code.UNAVAILABLE, 'request timed out, waiting for the applied index took too long')
+UNHEALTHY = _error(Code.UNAVAILABLE, 'unhealthy cluster')
+CORRUPT = _error(Code.DATA_LOSS, 'corrupt cluster')
+NOT_SUPPORTED_FOR_LEARNER = _error(Code.UNAVAILABLE, 'rpc not supported for learner')
+BAD_LEADER_TRANSFEREE = _error(Code.FAILED_PRECONDITION, 'bad leader transferee')
+CLUSTER_VERSION_UNAVAILABLE = _error(Code.UNAVAILABLE, 'cluster version not found during downgrade')
+WRONG_DOWNGRADE_VERSION_FORMAT = _error(Code.INVALID_ARGUMENT, 'wrong downgrade target version format')
+INVALID_DOWNGRADE_TARGET_VERSION = _error(Code.INVALID_ARGUMENT, 'invalid downgrade target version')
+DOWNGRADE_IN_PROCESS = _error(Code.FAILED_PRECONDITION, 'cluster has a downgrade job in progress')
+NO_INFLIGHT_DOWNGRADE = _error(Code.FAILED_PRECONDITION, 'no inflight downgrade job')
+CANCELED = _error(Code.CANCELLED, 'request canceled')
+DEADLINE_EXCEEDED = _error(Code.DEADLINE_EXCEEDED, 'context deadline exceeded')

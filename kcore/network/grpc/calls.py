@@ -1,0 +1,336 @@
+"""A call as its handler sees it, and the limits on the memory that a server's calls hold."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections import OrderedDict, deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, Protocol
+
+import structlog
+
+from kcore.network.grpc.status import Code, GrpcError
+from kcore.network.http2.fields import Field
+from kcore.network.http2.streams import Block, Receiver
+
+log = structlog.get_logger('kcore.grpc')
+
+MIB = 1024 * 1024
+CALL_UNSENT_MAX = 64 * 1024
+"""Unsent bytes at which a call is no longer writable."""
+CLIENT_UNSENT_MAX = 256 * MIB
+"""Unsent bytes at which a connection is closed. Only replies that could not wait for `when_writable` get this far."""
+GRACE_S = 0.05
+"""Added to a deadline, so that a client that is alive reports it in its own words."""
+
+
+class Exchange(Protocol):
+    """A request and its response: a stream of HTTP/2, or its like."""
+
+    receiver: Receiver
+    is_received: bool
+    is_closed: bool
+    unsent: int
+    on_drained: Callable[[], None] | None
+
+    def begin(self, headers: Block, *, end: bool = False) -> None: ...
+
+    def send(self, data: bytes) -> None: ...
+
+    def end(self, data: bytes = b'', trailers: Block = ()) -> None: ...
+
+    def reset(self) -> None: ...
+
+    def throttle(self, *, on: bool) -> None: ...
+
+
+@dataclass(slots=True)
+class Budget:
+    """An amount that connections share. Once it is used up, each of them still gets `each`."""
+
+    total: int
+    each: int
+    used: int = 0
+
+
+@dataclass(slots=True)
+class Share:
+    budget: Budget
+    used: int = 0
+
+    def add(self, amount: int) -> None:
+        self.used += amount
+        self.budget.used += amount
+
+    @property
+    def is_spent(self) -> bool:
+        return self.used > self.budget.each and self.budget.used > self.budget.total
+
+
+@dataclass(slots=True)
+class Server:
+    """What the connections of a server have in common."""
+
+    serve: Callable[[bytes, Call], None]
+    """Takes a call with its path, and sets its callbacks. What it raises ends the call."""
+    explain: Callable[[Exception], GrpcError | None] = lambda _: None
+    """The status for an exception of the application. None means that it is a bug."""
+    busy: Callable[[], GrpcError] = lambda: GrpcError(Code.RESOURCE_EXHAUSTED, 'too many requests')
+    message_bytes_max: int = 4 * MIB
+    calls: Budget = field(default_factory=lambda: Budget(50_000, 100))
+    received: Budget = field(default_factory=lambda: Budget(128 * MIB, 4 * MIB))
+    """The bytes of requests that are still incomplete."""
+    unsent: Budget = field(default_factory=lambda: Budget(64 * MIB, 4 * MIB))
+
+
+class Client:
+    """The server's account of one connection."""
+
+    def __init__(self, server: Server, transport: asyncio.Transport) -> None:
+        self.server, self.transport = server, transport
+        self.loop = asyncio.get_running_loop()
+        self.calls, self.received, self.unsent = Share(server.calls), Share(server.received), Share(server.unsent)
+        self.waiting: OrderedDict[Call, None] = OrderedDict()
+        """The calls that are not writable only because of the others."""
+
+    @cached_property
+    def certificate(self) -> dict[str, Any] | None:
+        return self.transport.get_extra_info('peercert') or None
+
+    def wake(self) -> None:
+        while self.waiting and not self.unsent.is_spent:
+            self.waiting.popitem(last=False)[0].wake()
+
+
+class Call(ABC):
+    """Any number of `send` and then `end`, or one `reply`. A closed call ignores them.
+
+    An exception in one of its callbacks ends the call. Subclasses turn bodies into messages and back.
+    """
+
+    is_gateway = False
+    """Whether the client speaks JSON."""
+
+    def __init__(self, client: Client, exchange: Exchange, metadata: Mapping[bytes, bytes]) -> None:
+        self.metadata = metadata
+        self.streams_requests = False
+        """Whether messages are passed on as they arrive. Otherwise there is exactly one, when the request has ended."""
+        self.on_message: Callable[[bytes], None] = _ignore
+        self.on_half_close: Callable[[], object] = _ignore
+        """Called when the client has sent its last message."""
+        self.is_closed = False
+        self.code = Code.CANCELLED
+        """How the call ended, once it is closed."""
+        self._client, self._exchange = client, exchange
+        self._buffer = bytearray()
+        self._buffered = self._held = 0
+        """The bytes that count against the client's `received` and `unsent`."""
+        self._writers: deque[Callable[[], object]] | None = None
+        self._closers: list[Callable[[], object]] = []
+        self._is_throttled = False
+        client.calls.add(1)
+        exchange.receiver = self
+
+    # — for the handler —
+
+    @property
+    def peer_certificate(self) -> dict[str, Any] | None:
+        """The client's verified certificate, as `ssl` decodes it."""
+        return self._client.certificate
+
+    @property
+    def writable(self) -> bool:
+        """Whether the client keeps reading. `send` never waits, so a handler must stop while this is false."""
+        return self._held < CALL_UNSENT_MAX and not (self.is_closed or self._client.unsent.is_spent)
+
+    def send(self, message: bytes) -> None:
+        if not self.is_closed:
+            self._write(self._encode(message))
+
+    def reply(self, message: bytes) -> None:
+        self.send(message)
+        self.end()
+
+    def end(self, error: Exception | None = None) -> None:
+        if self.is_closed:
+            return
+        status = error if error is None or isinstance(error, GrpcError) else self._explain(error)
+        self.code = Code.OK if status is None else status.code
+        self._finish(status)
+        if not self._exchange.unsent:
+            self._exchange.reset()  # if the client is still sending
+        self._close()
+
+    def run(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Call a function, and end the call with what it raises."""
+        try:
+            function(*arguments)
+        except Exception as e:
+            self.end(e)
+
+    def when_closed(self, callback: Callable[[], object]) -> None:
+        """Call back once the call has ended in any way; at once if it has."""
+        if self.is_closed:
+            callback()
+        else:
+            self._closers.append(callback)
+
+    def when_writable(self, callback: Callable[[], object]) -> None:
+        """Call back once the call is writable; at once if it is, and never after it has closed."""
+        if self.writable:
+            self.run(callback)
+        elif not self.is_closed:
+            self._writers = self._writers or deque()
+            self._writers.append(callback)
+            self.wake()
+
+    async def drain(self) -> None:
+        """Wait until the call is writable. The task must be cancelled when the call closes."""
+        if not self.writable:
+            room = asyncio.Event()
+            self.when_writable(room.set)
+            await room.wait()
+
+    def expire_in(self, seconds: float) -> None:
+        error = GrpcError(Code.DEADLINE_EXCEEDED, 'context deadline exceeded')
+        self.when_closed(self._client.loop.call_later(seconds + GRACE_S, self.end, error).cancel)
+
+    # — for the connection —
+
+    def start(self, path: bytes) -> None:
+        """Hand the call to the application."""
+        if self._client.calls.is_spent:
+            self.end(self._client.server.busy())
+        else:
+            self.run(self._client.server.serve, path, self)
+        if self._exchange.is_received:
+            self.on_end(())
+
+    def on_data(self, data: bytes) -> None:
+        if not self.is_closed:
+            self._buffer += data
+            self.run(self._read)
+
+    def on_end(self, trailers: Sequence[Field]) -> None:
+        if not self.is_closed:
+            self.run(self._read_end)
+
+    def on_lost(self) -> None:
+        self._release()
+        self._close()
+
+    def wake(self) -> None:
+        while self._writers and self.writable:
+            self.run(self._writers.popleft())
+        if self._writers and self._held < CALL_UNSENT_MAX:
+            self._client.waiting[self] = None
+
+    # — for subclasses —
+
+    @abstractmethod
+    def _take(self) -> bytes | None:
+        """Remove the next whole message from the buffer. Raises GrpcError."""
+
+    @abstractmethod
+    def _check_size(self) -> None:
+        """Raise GrpcError if the buffer holds more than one message may have."""
+
+    @abstractmethod
+    def _only(self) -> bytes:
+        """The message of a request that has ended. Raises GrpcError."""
+
+    @abstractmethod
+    def _encode(self, message: bytes) -> bytes:
+        """The part of the body for a message. Sends the headers before the first."""
+
+    @abstractmethod
+    def _finish(self, error: GrpcError | None) -> None:
+        """End the response."""
+
+    def _write(self, data: bytes) -> None:
+        exchange, client = self._exchange, self._client
+        exchange.send(data)
+        if exchange.unsent:
+            if client.unsent.used > CLIENT_UNSENT_MAX and not client.transport.is_closing():
+                log.warning('connection was closed', why='the client does not read its replies')
+                client.transport.abort()
+            exchange.on_drained = self._on_drained
+            self._held += len(data)
+            client.unsent.add(len(data))
+
+    def _read(self) -> None:
+        if self.streams_requests:
+            while not self.is_closed and (message := self._take()) is not None:
+                self.on_message(message)
+            if not (self.writable or self._is_throttled):  # more requests would only queue more replies
+                self._throttle(on=True)
+                self.when_writable(lambda: self._throttle(on=False))
+        self._check_size()
+        self._count_buffer()
+        if self._buffer and self._client.received.is_spent:
+            raise self._client.server.busy()
+
+    def _read_end(self) -> None:
+        if not self.streams_requests:
+            message = self._only()
+            self._buffer.clear()
+            self._count_buffer()
+            self.on_message(message)
+        elif self._buffer:
+            raise GrpcError(Code.INTERNAL, 'unexpected EOF')
+        else:
+            self.on_half_close()
+
+    def _count_buffer(self) -> None:
+        self._client.received.add(len(self._buffer) - self._buffered)
+        self._buffered = len(self._buffer)
+
+    def _throttle(self, *, on: bool) -> None:
+        self._is_throttled = on
+        self._exchange.throttle(on=on)
+
+    def _on_drained(self) -> None:
+        self._release()
+        if self.is_closed:
+            self._client.loop.call_soon(self._exchange.reset)
+        elif self._writers:
+            self._client.loop.call_soon(self.wake)
+
+    def _release(self) -> None:
+        client = self._client
+        client.unsent.add(-self._held)
+        if self._held and client.waiting:
+            client.loop.call_soon(client.wake)
+        self._held = 0
+
+    def _explain(self, error: Exception) -> GrpcError:
+        status = self._client.server.explain(error)
+        if status is None:
+            log.error('a call crashed', exc_info=error)
+        return status or GrpcError(Code.INTERNAL, 'the server has a bug; its log has the details')
+
+    def _close(self) -> None:
+        if self.is_closed:
+            return
+        self.is_closed = True
+        self.on_message = self.on_half_close = _ignore
+        self._client.calls.add(-1)
+        if self._buffered or self._buffer:
+            self._buffer.clear()
+            self._count_buffer()
+        if self._writers:
+            self._writers = None
+            self._client.waiting.pop(self, None)
+        closers, self._closers = self._closers, []
+        for callback in closers:
+            try:
+                callback()
+            except Exception as e:
+                self._explain(e)
+
+
+def _ignore(*_: object) -> None:
+    pass

@@ -1,0 +1,197 @@
+"""The client's side: calls on one connection."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import cast
+
+from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, Ended, GrpcError, prefixed, status_of
+from kcore.network.http2 import fields, frames
+from kcore.network.http2.connection import Connection
+from kcore.network.http2.fields import Field, Fields
+from kcore.network.http2.streams import Limits, Stream
+
+WINDOW_BYTES = 4 << 20
+"""Unread bytes of one call at which the server has to pause."""
+LIMITS = Limits(streams=10_000, window=WINDOW_BYTES, credits=1_000)
+"""A server may send any number of small messages, so its credit is ample."""
+Metadata = Sequence[Field]
+
+
+class Call:
+    """One call. Its replies wait for `read`, unless `on_message` is set."""
+
+    def __init__(self, channel: Channel, stream: Stream) -> None:
+        self._channel, self._stream = channel, stream
+        self._buffer = bytearray()
+        self._changed: asyncio.Event | None = None
+        self.on_message: Callable[[bytes], None] | None = None
+        self.end: Exception | None = None
+        """Why there will be no more replies: `Ended`, another GrpcError, or ConnectionError."""
+        stream.receiver = self
+
+    def send(self, message: bytes, *, last: bool = False) -> None:
+        (self._stream.end if last else self._stream.send)(prefixed(message))
+
+    def close_send(self) -> None:
+        self._stream.end()
+
+    def cancel(self) -> None:
+        """End the call, unless it has ended."""
+        self.end = self.end or GrpcError(Code.CANCELLED, 'the call was cancelled')
+        self._stream.reset(frames.Code.CANCEL)
+
+    async def read(self, bytes_max: int = 1 << 32) -> bytes:
+        """The next message. Raises GrpcError, OSError."""
+        while (message := self._take()) is None:
+            if self.end is not None:
+                raise self.end
+            if int.from_bytes(self._buffer[1 : PREFIX.size]) > bytes_max:
+                raise GrpcError(Code.RESOURCE_EXHAUSTED, f'grpc: received message larger than max ({bytes_max} bytes)')
+            self._stream.throttle(on=False)
+            await self._change()
+        return message
+
+    async def only(self) -> bytes:
+        """The reply of a unary call. Waits for the trailers, so that the stream needs no reset."""
+        reply = await self.read()
+        while self.end is None:
+            await self._change()
+        return reply
+
+    def on_data(self, data: bytes) -> None:
+        self._buffer += data
+        if self.on_message is not None:
+            while (message := self._take()) is not None:
+                self.on_message(message)
+        elif not self._wake() and len(self._buffer) >= WINDOW_BYTES // 2:
+            self._stream.throttle(on=True)
+
+    def on_end(self, trailers: Sequence[Field]) -> None:
+        self.end = status_of(trailers)
+        self._wake()
+
+    def on_lost(self) -> None:
+        self.end = self.end or ConnectionError(self._channel.failure or 'the call ended without a gRPC status')
+        self._wake()
+
+    def _take(self) -> bytes | None:
+        buffer = self._buffer
+        if len(buffer) < PREFIX.size or len(buffer) < (stop := PREFIX.size + PREFIX.unpack_from(buffer)[1]):
+            return None
+        message = bytes(buffer[PREFIX.size : stop])
+        del buffer[:stop]
+        return message
+
+    async def _change(self) -> None:
+        self._changed = self._changed or asyncio.Event()
+        await self._changed.wait()
+
+    def _wake(self) -> bool:
+        """Wake the reader. Returns whether there was one."""
+        changed, self._changed = self._changed, None
+        if changed is not None:
+            changed.set()
+        return changed is not None
+
+
+class Channel(Connection):
+    """The protocol of one connection to a server."""
+
+    def __init__(self, authority: str, *, secure: bool) -> None:
+        super().__init__(LIMITS)
+        scheme = b'https' if secure else b'http'
+        self._pseudo = fields.encode([(b':method', b'POST'), (b':scheme', scheme), (b':authority', authority.encode())])
+        self._heads: dict[bytes, bytes] = {}
+        self._streams_max = LIMITS.streams
+        self._room = asyncio.Event()
+        """Set when a caller may be able to continue."""
+        self._highest = -1
+        self.failure = ''
+
+    async def ready(self) -> None:
+        """Wait for the server's settings. Raises OSError."""
+        await self._room.wait()
+        self._check()
+
+    def close(self, reason: str) -> None:
+        self.failure = self.failure or reason
+        self._is_closed = True
+        self.transport.abort()
+        self._room.set()
+        self._lose_streams()
+
+    def open(self, path: bytes, metadata: Metadata = ()) -> Call:
+        """Begin a call, even if the server has no room for it. Raises OSError."""
+        self._check()
+        if self._highest >= frames.ID_MASK:
+            raise ConnectionError('the stream ids are used up')
+        if path not in self._heads:
+            rest = [(b':path', path), (b'content-type', CONTENT_TYPE), (b'te', b'trailers')]
+            self._heads[path] = self._pseudo + fields.encode(rest)
+        self._highest += 2
+        stream = self.streams[self._highest] = Stream(self._output, self._highest, None, is_received=False)
+        stream.begin(self._heads[path] + fields.encode(metadata) if metadata else self._heads[path])
+        return Call(self, stream)
+
+    async def room(self) -> None:
+        """Wait until the server has room for another call. Raises OSError."""
+        while len(self.streams) >= self._streams_max:
+            self._room.clear()
+            await self.ready()
+
+    @contextlib.asynccontextmanager
+    async def call(self, path: bytes, request: bytes, metadata: Metadata, *, unary: bool) -> AsyncIterator[Call]:
+        """Send one request. Raises OSError."""
+        await self.room()
+        call = self.open(path, metadata)
+        try:
+            call.send(request, last=unary)
+            yield call
+        finally:
+            call.cancel()
+
+    async def unary(self, path: bytes, request: bytes, metadata: Metadata = ()) -> bytes:
+        """Make a unary call. Raises GrpcError, OSError."""
+        await self.room()
+        call = self.open(path, metadata)
+        try:
+            call.send(request, last=True)
+            reply = await call.only()
+        finally:
+            call.cancel()
+        if call.end is not None and not isinstance(call.end, Ended):
+            raise call.end
+        return reply
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._greet(cast(asyncio.Transport, transport), frames.PREFACE, {frames.ENABLE_PUSH: 0})
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.close('the connection was closed')
+
+    def _check(self) -> None:
+        if self.failure:
+            raise ConnectionError(self.failure)
+
+    def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
+        if (stream := self._receiving(number)) and end:
+            stream.receive_end(found)
+            stream.reset(frames.Code.CANCEL)  # if we were still sending
+
+    def _on_settings(self, values: dict[int, int]) -> None:
+        super()._on_settings(values)
+        self._streams_max = values.get(frames.MAX_CONCURRENT_STREAMS, self._streams_max)
+        self._room.set()
+
+    def _on_violation(self, violation: frames.Violation) -> None:
+        self.close('the reply is not HTTP/2')
+
+    def _on_ending(self) -> None:
+        self.close('the server is shutting down')
+
+    def _forget(self, stream: Stream) -> None:
+        super()._forget(stream)
+        self._room.set()

@@ -1,0 +1,294 @@
+"""What both sides of a connection do: they read frames, keep the limits, and pass bodies on to their streams."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections import OrderedDict
+from typing import cast
+
+import hpack
+
+from kcore.network.http2 import fields, frames
+from kcore.network.http2.fields import Fields
+from kcore.network.http2.frames import END_STREAM, HEAD, ID_MASK, Code, StreamViolation, Violation, frame
+from kcore.network.http2.streams import Limits, Output, Stream
+
+HEAD_BYTES_MAX = 128 * 1024
+"""The size limit of a block of headers, before and after decompression."""
+CONNECTION_WINDOW = 4 * 1024 * 1024
+"""The connection's receive window. It is always refilled, so that a throttled stream does not stall the others."""
+FRAMES_AT_ONCE = 128
+"""Most frames handled in one event-loop iteration. Further ones wait for the next."""
+HELD_BYTES_MAX = 64 * 1024
+"""Reading pauses beyond this many bytes of waiting input, or of output added to a full socket."""
+SMALL_BYTES = 64
+"""A smaller piece of a body costs credit, unless it is the last."""
+BLOCKS_MAX, BLOCK_BYTES_MAX = 16, 1024
+"""How many decoded blocks of headers a connection remembers, and up to which size."""
+
+
+class Connection(asyncio.Protocol, ABC):
+    transport: asyncio.Transport
+
+    def __init__(self, limits: Limits, expected: bytes = b'') -> None:
+        """expected: what the peer sends before its first frame."""
+        self.streams: dict[int, Stream] = {}
+        self._output = Output(limits, self._forget)
+        self._loop = self._output.loop
+        self.head_since: float | None = self._loop.time()
+        """Since when the first request, or the rest of a request's headers, is awaited."""
+        self._decoder = hpack.Decoder(HEAD_BYTES_MAX)
+        self._decoded: dict[bytes, Fields] = {}
+        """Blocks that were decoded since the decoder's table last changed. Most gRPC calls repeat one."""
+        self._input = b''
+        self._expected = expected
+        self._has_settings = self._is_held = self._is_backlogged = self._is_paused = self._has_turn = False
+        self._is_ending = self._is_closed = False
+        self._highest = self._accepted = self._unacknowledged = 0
+        self._abandoned: OrderedDict[int, None] = OrderedDict()
+        """Streams that we closed while the peer could still send on them."""
+        self._block, self._block_stream, self._block_flags = b'', 0, 0
+        """Headers that continue in the next frame."""
+
+    def _greet(self, transport: asyncio.Transport, preface: bytes, settings: dict[int, int]) -> None:
+        self.transport = self._output.transport = transport
+        sizes = {frames.INITIAL_WINDOW_SIZE: self._output.limits.window, frames.MAX_HEADER_LIST_SIZE: HEAD_BYTES_MAX}
+        more = (CONNECTION_WINDOW - frames.FIRST_WINDOW).to_bytes(4)
+        self._output.add(preface + frames.settings(settings | sizes) + frame(frames.WINDOW_UPDATE, 0, 0, more))
+
+    @abstractmethod
+    def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
+        """Take the headers or the trailers of a stream. Raises Violation."""
+
+    @abstractmethod
+    def _on_violation(self, violation: Violation) -> None:
+        """End the connection."""
+
+    @abstractmethod
+    def _on_ending(self) -> None:
+        """Called when the peer has sent GOAWAY. If `_is_ending` is set, also after each stream that has closed."""
+
+    def may_read(self) -> bool:
+        """Whether the next request may be read. After False, nothing is read until `read` is called."""
+        return True
+
+    def read(self) -> None:
+        self._has_turn = True
+        self._read_on()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_ending = self._is_closed = True
+        self._lose_streams()
+
+    def pause_writing(self) -> None:
+        self._output.is_full = True
+
+    def resume_writing(self) -> None:
+        self._output.is_full, self._output.backlog = False, 0
+        self._loop.call_soon(self._write_on)
+
+    def data_received(self, data: bytes) -> None:
+        if not self._is_closed:
+            self._input += data
+            self._parse()
+
+    def _write_on(self) -> None:
+        if self._is_backlogged:
+            self._is_backlogged = False
+            self._read_on()
+        self._output.pump()
+
+    def _read_on(self) -> None:
+        self._is_held = False
+        self._parse()
+
+    def _parse(self) -> None:
+        if not self._is_held:
+            try:
+                self._input = self._input[self._read_frames(self._input) :]
+            except Violation as e:
+                self._input = self._block = b''
+                self._on_violation(e)
+        if self._is_paused != (len(self._input) > HELD_BYTES_MAX) and not self.transport.is_closing():
+            self._is_paused = not self._is_paused
+            (self.transport.pause_reading if self._is_paused else self.transport.resume_reading)()
+
+    def _read_frames(self, data: bytes) -> int:
+        """Handle the frames in `data`, and return the number of bytes used. Raises Violation."""
+        at = min(len(self._expected), len(data))
+        if at:
+            if data[:at] != self._expected[:at]:
+                raise Violation('the preface is wrong')
+            self._expected = self._expected[at:]
+        for _ in range(FRAMES_AT_ONCE):
+            if len(data) - at < HEAD.size or self._is_closed:
+                return at
+            first, flags, number = HEAD.unpack_from(data, at)
+            kind, size = first & 0xFF, first >> 8
+            if size > frames.FRAME_BYTES_MAX:
+                raise Violation('a frame is too large', Code.FRAME_SIZE_ERROR)
+            if (end := at + HEAD.size + size) > len(data):
+                return at
+            self._is_backlogged = self._output.backlog > HELD_BYTES_MAX
+            if self._is_backlogged or (kind == frames.HEADERS and not (self._has_turn or self.may_read())):
+                self._is_held = True
+                return at
+            self._has_turn = False
+            try:
+                self._on_frame(kind, flags, number & ID_MASK, data[at + HEAD.size : end])
+            except StreamViolation as e:
+                self._refuse(number & ID_MASK, e.code)
+            at = end
+        self._is_held = True
+        self._loop.call_soon(self._read_on)
+        return at
+
+    def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        frames.check(kind, number, len(payload))
+        if not self._has_settings and kind != frames.SETTINGS:
+            raise Violation('the first frame must have the settings')
+        if self._block_stream != (number if kind == frames.CONTINUATION else 0):
+            raise Violation('the frames of a block of headers must follow each other')
+        if kind == frames.HEADERS:
+            self._on_headers(flags, number, frames.unpadded(flags, payload))
+        elif kind == frames.DATA:
+            self._on_data(flags, number, payload)
+        else:
+            self._output.charge(1)
+            self._on_control(kind, flags, number, payload)
+
+    def _on_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        match kind:
+            case frames.WINDOW_UPDATE:
+                self._on_window(number, int.from_bytes(payload) & ID_MASK)
+            case frames.CONTINUATION:
+                self._on_block(flags, payload)
+            case frames.RST_STREAM if stream := self._stream(number):
+                stream.is_received = True
+                stream.lose()
+            case frames.PING if not flags & frames.ACK:
+                self._output.add(frame(frames.PING, frames.ACK, 0, payload))
+            case frames.SETTINGS if flags & frames.ACK:
+                if payload:
+                    raise Violation('an acknowledgement has settings', Code.FRAME_SIZE_ERROR)
+            case frames.SETTINGS:
+                self._on_settings(frames.read_settings(payload))
+            case frames.PRIORITY if int.from_bytes(payload[:4]) & ID_MASK == number:
+                raise Violation('a stream depends on itself')
+            case frames.GOAWAY:
+                self._on_ending()
+
+    def _on_headers(self, flags: int, number: int, payload: bytes) -> None:
+        self._block_stream, self._block_flags = number, flags
+        if flags & frames.HAS_PRIORITY:
+            if len(payload) < 5:
+                raise Violation('the priority is cut off', Code.FRAME_SIZE_ERROR)
+            if int.from_bytes(payload[:4]) & ID_MASK == number:
+                raise Violation('a stream depends on itself')
+            payload = payload[5:]
+        self._on_block(flags, payload)
+
+    def _on_block(self, flags: int, payload: bytes) -> None:
+        self._block += payload
+        if len(self._block) > HEAD_BYTES_MAX:
+            raise Violation('the headers are too large', Code.ENHANCE_YOUR_CALM)
+        if not flags & frames.END_HEADERS:
+            self.head_since = self.head_since or self._loop.time()
+            return
+        block, number = self._block, self._block_stream
+        self._block, self._block_stream, self.head_since = b'', 0, None
+        self._on_fields(
+            number, self._decoded.get(block) or self._decode(block), end=bool(self._block_flags & END_STREAM)
+        )
+
+    def _decode(self, block: bytes) -> Fields:
+        if fields.RESIZES_THRICE(block):
+            raise Violation('the table is resized too often', Code.ENHANCE_YOUR_CALM)
+        table = self._decoder.header_table
+        entries = table.dynamic_entries
+        size, count, newest = table.maxsize, len(entries), entries[0] if entries else None
+        try:
+            found = cast(Fields, tuple(self._decoder.decode(block, raw=True)))
+        except hpack.OversizedHeaderListError:
+            raise Violation('the headers are too large', Code.ENHANCE_YOUR_CALM) from None
+        except hpack.HPACKError:
+            raise Violation('the headers cannot be decoded', Code.COMPRESSION_ERROR) from None
+        if cost := (len(block) >> 12) + (len(found) >> 6):  # decoding is slow, and must not be all that we do
+            self._output.charge(16 * cost)
+        is_same = (size, count) == (table.maxsize, len(entries)) and not (entries and entries[0] is not newest)
+        if not is_same or len(self._decoded) >= BLOCKS_MAX:
+            self._decoded.clear()
+        if is_same and not cost and len(block) <= BLOCK_BYTES_MAX:
+            self._decoded[block] = found
+        return found
+
+    def _on_data(self, flags: int, number: int, payload: bytes) -> None:
+        data = frames.unpadded(flags, payload)
+        self._unacknowledged += len(payload)
+        if self._unacknowledged >= CONNECTION_WINDOW // 2:
+            self._output.add(frame(frames.WINDOW_UPDATE, 0, 0, self._unacknowledged.to_bytes(4)))
+            self._unacknowledged = 0
+        if stream := self._receiving(number):
+            stream.receive(data, len(payload))
+            if flags & END_STREAM:
+                stream.receive_end()
+            elif len(data) < SMALL_BYTES:
+                self._output.charge(1)
+
+    def _on_window(self, number: int, size: int) -> None:
+        if not number:
+            self._output.window += size
+            if not size or self._output.window > frames.WINDOW_MAX:
+                raise Violation('the window is invalid', Code.FLOW_CONTROL_ERROR if size else Code.PROTOCOL_ERROR)
+        elif stream := self._stream(number):
+            if not size:
+                raise StreamViolation('a window cannot grow by nothing')
+            stream.widen(size)
+        self._output.pump()
+
+    def _on_settings(self, values: dict[int, int]) -> None:
+        output, self._has_settings = self._output, True
+        if change := values.get(frames.INITIAL_WINDOW_SIZE, output.first_window) - output.first_window:
+            output.first_window += change
+            try:
+                for stream in self.streams.values():
+                    stream.widen(change)
+            except StreamViolation as e:
+                raise Violation(str(e), e.code) from None
+        output.add(frame(frames.SETTINGS, frames.ACK, 0))
+        output.pump()
+
+    def _stream(self, number: int) -> Stream | None:
+        """The stream with this number; None if it is closed. Raises Violation if it was never opened."""
+        if number > self._highest or not number % 2:
+            raise Violation(f'stream {number} was never opened')
+        return self.streams.get(number)
+
+    def _receiving(self, number: int) -> Stream | None:
+        """The stream that a frame is for; None if we closed it and the peer may not know yet. Raises Violation."""
+        stream = self._stream(number)
+        if stream is None:
+            if number not in self._abandoned:
+                raise Violation(f'stream {number} is closed', Code.STREAM_CLOSED)
+            self._output.charge(1)
+        elif stream.is_received:
+            raise StreamViolation('the request has ended', Code.STREAM_CLOSED)
+        return stream
+
+    def _refuse(self, number: int, code: Code) -> None:
+        self._output.charge(1)
+        (self.streams.get(number) or Stream(self._output, number, None, is_received=False)).reset(code)
+
+    def _forget(self, stream: Stream) -> None:
+        self.streams.pop(stream.number, None)
+        if not stream.is_received:
+            self._abandoned[stream.number] = None
+            if len(self._abandoned) > 2 * self._output.limits.streams:
+                self._abandoned.popitem(last=False)
+        if self._is_ending:
+            self._on_ending()
+
+    def _lose_streams(self) -> None:
+        while self.streams:
+            self.streams.popitem()[1].lose()

@@ -1,0 +1,63 @@
+"""What all services of the door share: the member, the header of responses, and tasks that end with the door."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from kcore.env import Env
+from kcore.etcd import messages as pb
+from kcore.tasks import start_detached
+from kstore.member.member import Member
+from kstore.wire import cluster_id
+
+VERSION = '3.5.21'
+"""The release of etcd that we report. Kubernetes trusts requests for a watch's progress from 3.5.13 on."""
+Handler = Callable[..., Any]
+"""Serves a method. A GrpcError or a StoreError that it raises ends the call.
+
+`handler(call, request)` returns the reply, as a message or as bytes. Or it returns None, and answers later through the
+call. A coroutine runs until the call closes; its result is the reply, and None ends a stream of responses.
+For a method with a stream of requests, `handler(call)` returns the function that takes each of them.
+"""
+
+
+class Door:
+    def __init__(self, member: Member, env: Env) -> None:
+        self.member, self.env = member, env
+        self.cluster_id, self.member_id = cluster_id(member.config.cluster), member.config.id
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._closers: list[Callable[[], object]] = []
+        self._last_header = (0, 0), b''
+
+    def header(self, revision: int = 0) -> pb.ResponseHeader:
+        """The header of a response at a revision; by default at the current one."""
+        revision, term = revision or self.member.store.revision, self.member.node.term
+        return pb.ResponseHeader(
+            cluster_id=self.cluster_id, member_id=self.member_id, revision=revision, raft_term=term
+        )
+
+    def header_field(self, revision: int = 0) -> bytes:
+        """The encoded first field of any response. The encoding of its other fields can be appended."""
+        state = revision or self.member.store.revision, self.member.node.term
+        if state != self._last_header[0]:
+            header = self.header(revision).SerializeToString()  # always shorter than 128 bytes
+            self._last_header = state, b'\x0a%c%b' % (len(header), header)
+        return self._last_header[1]
+
+    def start(self, name: str, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        """Run a task until the door closes."""
+        task = start_detached(name, work)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+        return task
+
+    def when_closed(self, callback: Callable[[], object]) -> None:
+        self._closers.append(callback)
+
+    def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        while self._closers:
+            self._closers.pop()()

@@ -1,0 +1,127 @@
+"""Passes each call to its handler, after the checks that all methods share.
+
+Source: etcd's server/etcdserver/api/v3rpc/interceptor.go and grpc.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Coroutine, Mapping
+from functools import partial
+from types import CoroutineType
+from typing import Any
+
+from google.protobuf.message import DecodeError
+
+from kcore.etcd import errors
+from kcore.etcd.methods import METHODS, Method
+from kcore.network.grpc.calls import Call
+from kcore.network.grpc.status import Code, GrpcError
+from kstore.door.core import Door, Handler
+
+REQUEST_BYTES_MAX = 1536 * 1024
+"""etcd's limit for a write, with the envelope that it adds for its log."""
+ENVELOPE_BYTES = 17
+MESSAGE_BYTES_MAX = REQUEST_BYTES_MAX + 512 * 1024
+"""etcd's limit for any message."""
+LEADERLESS_S = 3.0
+"""Streams that asked for a leader are ended when there has been none for this long."""
+_WRITES = frozenset({'KV/Put', 'KV/DeleteRange', 'KV/Txn'})
+_OF_LEARNERS = frozenset({'KV/Range', 'Maintenance/Status', 'Maintenance/Snapshot'})
+_OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
+"""What a member with wrong contents still serves, so that it can be examined and replaced."""
+
+
+class Dispatcher:
+    def __init__(self, door: Door, handlers: Mapping[str, Handler]) -> None:
+        self._door, self._member, self._node = door, door.member, door.member.node
+        self._routes = {METHODS[name].path: (METHODS[name], handler) for name, handler in handlers.items()}
+        self._led: dict[Call, None] = {}
+        """The streams that asked for a leader."""
+        self._leaderless: asyncio.TimerHandle | None = None
+        self.started: Counter[str] = Counter()
+        self.handled: Counter[tuple[str, Code]] = Counter()
+        self._node.on_leader_change(self._leader_changed)
+
+    def serve(self, path: bytes, call: Call) -> None:
+        """Raises GrpcError."""
+        if path not in self._routes:
+            raise self._unknown(path)
+        method, handler = self._routes[path]
+        self.started[method.name] += 1
+        call.when_closed(partial(self._closed, method, call))
+        self._admit(method, call)
+        if method.streams_requests:
+            call.streams_requests = True
+            take = handler(call)
+            call.on_message = lambda message: take(_decode(method, message))
+        else:
+            call.on_message = partial(self._handle, method, handler, call)
+
+    def _admit(self, method: Method, call: Call) -> None:
+        if self._node.is_learner and method.name not in _OF_LEARNERS:
+            raise errors.NOT_SUPPORTED_FOR_LEARNER()
+        if self._member.verifier.corrupt and not method.name.startswith(_OF_CORRUPT):
+            raise errors.CORRUPT()
+        if call.metadata.get(b'hasleader') == b'true':
+            if not self._node.leader_id:
+                raise errors.NO_LEADER()
+            if method.streams_responses:
+                self._led[call] = None
+
+    def _handle(self, method: Method, handler: Handler, call: Call, message: bytes) -> None:
+        if len(message) > REQUEST_BYTES_MAX - ENVELOPE_BYTES and method.name in _WRITES:
+            raise errors.REQUEST_TOO_LARGE()
+        request = _decode(method, message)
+        if method.name == 'KV/Range' and self._node.is_learner and not request.serializable:
+            raise errors.NOT_SUPPORTED_FOR_LEARNER()
+        result = handler(call, request)
+        if isinstance(result, CoroutineType):
+            task = self._door.start('call', _await(call, result))
+            task.add_done_callback(lambda _: result.close())  # it may be cancelled before its first step
+            call.when_closed(task.cancel)
+        elif result is not None:
+            _reply(call, result)
+
+    def _closed(self, method: Method, call: Call) -> None:
+        self.handled[method.name, call.code] += 1
+        self._led.pop(call, None)
+
+    def _leader_changed(self, leader: int, term: int) -> None:
+        if leader and self._leaderless is not None:
+            self._leaderless.cancel()
+            self._leaderless = None
+        elif not leader and self._leaderless is None:
+            self._leaderless = asyncio.get_running_loop().call_later(LEADERLESS_S, self._end_led)
+
+    def _end_led(self) -> None:
+        for call in tuple(self._led):
+            call.end(errors.NO_LEADER())
+
+    def _unknown(self, path: bytes) -> GrpcError:
+        service, _, name = path[1:200].decode(errors='replace').rpartition('/')
+        is_known = any(known.startswith(f'/{service}/'.encode()) for known in self._routes)
+        text = f'unknown method {name} for service {service}' if is_known else f'unknown service {service}'
+        return GrpcError(Code.UNIMPLEMENTED, text)
+
+
+def _decode(method: Method, message: bytes) -> Any:
+    try:
+        return method.request.FromString(message)
+    except DecodeError as e:
+        raise GrpcError(Code.INTERNAL, f'grpc: error unmarshalling request: {e}') from None
+
+
+async def _await(call: Call, handling: Coroutine[Any, Any, Any]) -> None:
+    try:
+        if (result := await handling) is None:
+            call.end()
+        else:
+            _reply(call, result)
+    except Exception as e:
+        call.end(e)
+
+
+def _reply(call: Call, result: Any) -> None:
+    call.reply(result if isinstance(result, bytes) else result.SerializeToString())

@@ -1,0 +1,37 @@
+"""The status that etcd would give for each error of the store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kcore.etcd import errors
+from kcore.network.grpc.status import Code, GrpcError
+from kstore import errors as ours
+
+_STATUS: dict[type[Exception], Callable[[], GrpcError]] = {
+    ours.Compacted: errors.COMPACTED,
+    ours.Corrupt: errors.CORRUPT,
+    ours.FutureRevision: errors.FUTURE_REV,
+    ours.KeyNotFound: errors.KEY_NOT_FOUND,
+    ours.LeaseExists: errors.LEASE_EXIST,
+    ours.LeaseNotFound: errors.LEASE_NOT_FOUND,
+    ours.NoLeader: errors.NO_LEADER,
+    ours.NoSpace: errors.NO_SPACE,
+    ours.NotLeader: errors.LEADER_CHANGED,
+    ours.Overloaded: errors.REQUEST_TOO_MANY_REQUESTS,
+    ours.SessionExpired: errors.TIMEOUT,
+    ours.Stopped: errors.STOPPED,
+    ours.Timeout: errors.TIMEOUT,
+    ours.TooLarge: errors.REQUEST_TOO_LARGE,
+    ours.Unreachable: errors.TIMEOUT_DUE_TO_CONNECTION_LOST,
+}
+
+
+def status_of(error: Exception) -> GrpcError | None:
+    """The status for a StoreError; None for any other exception."""
+    if known := _STATUS.get(type(error)):
+        return known()
+    if isinstance(error, ours.StoreError):
+        code = Code.INVALID_ARGUMENT if isinstance(error, ours.BadRequest) else Code.UNKNOWN
+        return GrpcError(code, f'etcdserver: {error}')
+    return None
