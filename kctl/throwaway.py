@@ -75,7 +75,10 @@ class Throwaway:
             outcome, _, detail = lines.readline().rstrip('\n').partition(' ')
         if outcome != 'ready':
             raise ClusterError(detail or 'the cluster ended during its start.')
-        return environment.variables(Path(detail)) | {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder)}
+        own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder)}
+        if (layout := Layout.load(self._folder, self._env)) and layout.registry:
+            own['KUBELING_REGISTRY'] = layout.registry_host
+        return environment.variables(Path(detail)) | own
 
     def adopt(self, pid: int) -> None:
         """End this process with the cluster, even if it clears its environment."""

@@ -20,6 +20,7 @@ TITLES = {
     'manager': 'Controller manager and scheduler',
     'node': 'Node agent',
     'simulator': 'Node simulator',
+    'registry': 'Registry',
 }
 HEAD = f"""# Flags
 

@@ -18,7 +18,7 @@ from kcore.contracts import simulation
 from kcore.env import Env
 from kctl.local import claims, clusters, configfile, intact, network
 from kctl.local.clusters import SUPERVISOR
-from kctl.local.components import Component, Plan
+from kctl.local.components import Component, Plan, everyone
 from kctl.local.images import parse_sources
 from kctl.local.layout import (
     API_PROCESSES_MAX,
@@ -97,6 +97,8 @@ def shape(
             raise ClusterError(
                 f'{data} holds a cluster with {flag} {have}; to have one with {flag} {value}, name another --data-dir.'
             )
+    if saved.get('registry_port') and saved.get('registry') is None:
+        saved['registry'] = True
     wanted = replace(
         base, stores=stores or base.stores, port_base=port_base or base.port_base, name=name or base.name,
         simulated_nodes=base.simulated_nodes if simulated_nodes is None else simulated_nodes,
@@ -119,6 +121,7 @@ def shape(
         nodes = base.nodes if nodes is None else nodes
         wanted = replace(wanted, nodes=nodes, apis=apis, shared_api_port=apis > 1, managers=2)
     network.check(wanted)
+    _check_registry(wanted, before)
     network.require_published_ports(wanted, holder_of, but=base.published)  # before `restart` stops anything
     return wanted
 
@@ -128,6 +131,16 @@ def _check_numbers(**given: int | None) -> None:
         if value is not None and value not in (allowed := NUMBERS[name]):
             flag = f'--{name.replace("_", "-")}'
             raise ClusterError(f'{flag} must be between {allowed[0]} and {allowed[-1]}, not {value}.')
+
+
+def _check_registry(wanted: Layout, before: Layout | None) -> None:
+    """Refuse a port that the registry cannot have, before `restart` stops anything."""
+    if not wanted.registry or (before and before.registry and before.registry_host == wanted.registry_host):
+        return
+    if replace(wanted, registry=False).owner(*wanted.address('registry', 1)) not in {'', 'registry'}:
+        raise ClusterError(f'--registry-port: {wanted.registry_port} is reserved for the components of this cluster.')
+    if before or wanted.registry_port:  # else the whole cluster may still move to free ports
+        check_ports(wanted, (c for c in everyone(wanted) if c.role == 'registry'))
 
 
 def _optional_parts(text: str) -> tuple[str, ...]:
@@ -180,6 +193,8 @@ def _port_trouble(layout: Layout, component: Component, address: tuple[str, int]
         return f'{component.name} cannot listen on {join(address)}: {e.strerror}.'
     holder = holder_of(address[1])
     remedy = 'stop that program first' if layout.has_peers else 'name other ports with --port-base'
+    if component.role == 'registry':
+        remedy = 'name another port with --registry-port'
     return f'{component.name} needs {join(address)}, which is taken{holder}; {remedy}.'
 
 

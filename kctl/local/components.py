@@ -69,12 +69,15 @@ ENTRIES: dict[Role, Entry] = {
     'node': Entry('knode', 'knode.agent.main', 'knode.node.config:NodeConfig'),
     'simulator': Entry('knode.fleet', 'knode.fleet.simulator', 'knode.fleet.config:FleetConfig'),
     'coordinator': Entry('kctl.machines', 'kctl.machines.coordinator', 'kctl.machines.coordinator:CoordinatorConfig'),
+    'registry': Entry('kctl.registry', 'kctl.registry.server', 'kctl.registry.server:RegistryConfig'),
 }
 SHUTDOWN_GRACE_S = 5.0
 """The grace period of a stopped machine's pods. With the agent's final reports it is less than the supervisor's."""
-START_STAGES: tuple[tuple[Role, ...], ...] = (('store', 'api', 'coordinator'), ('node',), ('manager', 'simulator'))
+START_STAGES: tuple[tuple[Role, ...], ...] = (
+    ('store', 'api', 'coordinator'), ('node',), ('manager', 'simulator', 'registry'),
+)  # fmt: skip
 """The roles of a stage are imported together, and their forks inherit no later stage."""
-STOP_ORDER: tuple[Role, ...] = ('manager', 'simulator', 'node', 'coordinator', 'api', 'store')
+STOP_ORDER: tuple[Role, ...] = ('registry', 'manager', 'simulator', 'node', 'coordinator', 'api', 'store')
 """The order in which roles stop: clients before the servers that they act on."""
 
 
@@ -106,6 +109,7 @@ def everyone(layout: Layout) -> list[Component]:
         ('node', layout.nodes),
         ('simulator', layout.simulators),
         ('coordinator', int(layout.has_peers)),
+        ('registry', int(layout.registry)),
     )
     return [Component(name_of(role, n), role, n, ()) for role, count in shape for n in range(1, count + 1)]
 
@@ -302,6 +306,8 @@ class Plan:
                 flags = _simulator_flags(self._layout, n)
             case 'coordinator':
                 flags = {'data-dir': str(self._layout.data)}
+            case 'registry':
+                flags = {'port': str(self._layout.address(role, n)[1]), 'image-dir': str(self._layout.data / 'images')}
         return tuple(part for flag, value in flags.items() for part in (f'--{flag}', value) if part)
 
     def _store_flags(self, n: int) -> dict[str, str]:
@@ -410,6 +416,7 @@ class Plan:
             **_programs_flag(lay),
             'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
+            **({'registry-port': str(lay.address('registry', 1)[1])} if lay.registry else {}),
             'volume-dir': os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or lay.data / 'persistent-volumes'),
         }
 

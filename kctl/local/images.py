@@ -38,6 +38,19 @@ def image_options(command: Command) -> Command:
     return command
 
 
+def registry_options(command: Command) -> Command:
+    """Adds `registry` and `registry_port`. Each is None if it is not given."""
+    served = click.option(
+        '--registry/--no-registry', default=None,
+        help='Serve a registry on localhost for your own images. A new cluster does not.',
+    )  # fmt: skip
+    port = click.option(
+        '--registry-port', type=click.IntRange(1024, PORT_MAX), metavar='PORT',
+        help='Port of that registry (PORT_BASE+15); implies --registry.',
+    )  # fmt: skip
+    return served(port(command))
+
+
 def _matching(pattern: str) -> Callable[[click.Context, click.Parameter, Sequence[str]], tuple[str, ...] | None]:
     def check(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
         given = tuple(filter(None, values))  # an empty value clears a saved list

@@ -59,7 +59,10 @@ SHELL_VARIABLE = 'KUBELING_SHELL'
 
 ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'load balancers': 192}
 """Owner → second octet of the first of its ADDRESS_BLOCKS."""
-PORTS = {'api': range(3, 12), 'store': range(21, 30), 'store http': range(41, 50), 'manager': range(61, 80)}
+PORTS = {
+    'api': range(3, 12), 'registry': range(15, 16), 'store': range(21, 30), 'store http': range(41, 50),
+    'manager': range(61, 80),
+}  # fmt: skip
 """Owner → ports of LOCALHOST above the cluster's port base."""
 
 NEW_SOURCES = ('registry', 'catalogue')
@@ -71,7 +74,7 @@ OPTIONAL = ('controllers', 'scheduler')
 LOOPBACK, PRIVATE = 'loopback', 'private'
 """The values of `--pod-network`."""
 
-Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator']
+Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator', 'registry']
 
 
 class ClusterError(Exception):
@@ -121,6 +124,9 @@ class Layout:
     component_pods: bool = False
     devices: tuple[str, ...] = ()
     """The devices of the nodes: `NAME=COUNT`, or absolute paths of files."""
+    registry: bool = False
+    registry_port: int = 0
+    """The port of the cluster's own registry; 0 for the one in PORTS."""
 
     has_peers: ClassVar[bool] = False
     """Whether the cluster may have other machines. They share its roster, its ports and its keys."""
@@ -141,6 +147,11 @@ class Layout:
     @property
     def simulators(self) -> int:
         return simulator_of(self.simulated_nodes)
+
+    @property
+    def registry_host(self) -> str:
+        """The cluster's own registry, as image names have it."""
+        return f'localhost:{self.address("registry", 1)[1]}'
 
     @property
     def context(self) -> str:
@@ -189,6 +200,8 @@ class Layout:
 
     def owner(self, address: str, port: int) -> str:
         """The component of this cluster that may listen there; empty if none."""
+        if self.registry and (address, port) == self.address('registry', 1):
+            return 'registry'
         if address == LOCALHOST:
             return next((owner for owner, ports in PORTS.items() if port - self.port_base in ports), '')
         return next((o for o in ADDRESSES if IPv4Address(address) in IPv4Network(self.cidr(o))), '')
@@ -213,6 +226,8 @@ class Layout:
                 return self._port('manager', n)
             case 'node':
                 return self.node_address(n), self.agent_port(KUBELET_PORT)
+            case 'registry':
+                return (LOCALHOST, self.registry_port) if self.registry_port else self._port('registry', n)
             case 'simulator':
                 raise ValueError('a simulator listens nowhere')
 

@@ -14,7 +14,7 @@ from kctl.local.layout import Layout, Role
 
 NAMES: dict[Role, str] = {
     'store': 'kstore', 'api': 'kube-apiserver', 'manager': 'kube-controller-manager', 'node': 'knode',
-    'simulator': 'node-simulator', 'coordinator': 'coordinator',
+    'simulator': 'node-simulator', 'coordinator': 'coordinator', 'registry': 'registry',
 }  # fmt: skip
 """The label `component` of each role: kubeadm's, where Kubernetes has the same part."""
 LOST = 255

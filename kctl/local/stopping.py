@@ -19,6 +19,7 @@ STOP_GRACE_S: Mapping[Role, float] = {
     'store': 10.0,
     'coordinator': 5.0,
     'simulator': 5.0,
+    'registry': 5.0,
 }
 """The time between SIGTERM and SIGKILL at an orderly stop, by role."""
 

@@ -19,6 +19,7 @@ from kctl.local.components import name_of
 from kctl.local.intact import RESTORE
 from kctl.local.layout import ClusterError, Layout, Role
 from kctl.local.progress import Progress
+from kctl.local.registry import announce
 from kctl.local.simulated import delete_surplus
 from kctl.local.waiting import START_TIMEOUT_S, STORE_START_S, Watcher, holds
 
@@ -91,6 +92,7 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
         await _components(layout, reports, progress)
         async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
             await delete_surplus(client, layout.simulated_nodes, progress)
+            await announce(layout, client, env)
             if 'controllers' in layout.without:
                 progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
             elif layout.nodes:
@@ -124,6 +126,7 @@ async def _components(layout: Layout, reports: Reports, progress: Progress) -> N
         ('node', layout.nodes, layout.nodes, f'{layout.nodes} node agent{"s" * (layout.nodes != 1)}'),
         ('manager', layout.managers, 1, managers or 'controller manager and scheduler'),
         ('simulator', layout.simulators, layout.simulators, f'{simulated} simulated node{"s" * (simulated != 1)}'),
+        ('registry', layout.registry, 1, f'registry at {layout.registry_host}'),
     )
     for role, count, need, what in (part for part in parts if part[1]):
         timeout_s = STORE_START_S if role == 'store' else START_TIMEOUT_S * (count if role == 'simulator' else 1)

@@ -74,7 +74,7 @@ class Options:
         own = {
             'machine': name, 'uid': f'{env.rng.getrandbits(64):016x}', 'ip': self.address or _own_address(peer, env),
             'stores': stores, 'apis': int(server), 'managers': int(server), 'nodes': 1, 'agent_ports': 0,
-            'members': (new_id(env),) * stores, 'shared_api_port': False,
+            'members': (new_id(env),) * stores, 'shared_api_port': False, 'registry': False,
         }  # fmt: skip
         layout = self.applied(MachineLayout(**known | own))
         self.check_backups(layout, env)

@@ -15,7 +15,7 @@ from kcore import imports
 from kcore.env import Env
 from kctl.local import release
 from kctl.local.backups import options as backups
-from kctl.local.images import image_options
+from kctl.local.images import image_options, registry_options
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.network import network_options
 from kctl.verbs import cluster_end, cluster_run, volume
@@ -67,6 +67,7 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
     ),
     network_options,
     image_options,
+    registry_options,
     programs_option('allow'),
     COMPONENT_PODS,
     DEVICES,

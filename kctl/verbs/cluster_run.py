@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 import click
 
 from kcore import imports
-from kctl.local.images import image_options
+from kctl.local.images import image_options, registry_options
 from kctl.local.layout import ClusterError
 from kctl.local.network import network_options
 from kctl.local.release import release_options, take_wish
@@ -33,6 +33,7 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 @release_options
 @network_options
 @image_options
+@registry_options
 @COMPONENT_PODS
 @DEVICES
 @click.argument('command', nargs=-1, required=True)
@@ -46,6 +47,8 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
         fail(NO_CLUSTER, '--pods process needs Linux.')
     if pods == 'simulated' and shape['component_pods']:
         fail(NO_CLUSTER, '--component-pods needs --pods process.')
+    if pods == 'simulated' and (shape['registry'] or shape['registry_port']):
+        fail(NO_CLUSTER, '--registry needs --pods process.')
     if shutil.which(command[0], os.F_OK) is None:
         fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():

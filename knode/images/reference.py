@@ -16,9 +16,10 @@ NAME_CHARS_MAX = 255
 _PART = r'[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*'
 _HOST_PART = r'(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9])'
 _HOST = rf'(?:{_HOST_PART}(?:\.{_HOST_PART})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?'
+REPOSITORY, TAG = re.compile(rf'{_PART}(?:/{_PART})*'), re.compile(r'\w[\w.-]{0,127}', re.ASCII)
 _REFERENCE = re.compile(
-    rf'(?P<host>{_HOST})/(?P<repository>{_PART}(?:/{_PART})*)'
-    r'(?::(?P<tag>\w[\w.-]{0,127}))?(?:@(?P<digest>sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}))?',
+    rf'(?P<host>{_HOST})/(?P<repository>{REPOSITORY.pattern})(?::(?P<tag>{TAG.pattern}))?'
+    r'(?:@(?P<digest>sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}))?',
     re.ASCII,
 )
 _IDENTIFIER = re.compile(r'[0-9a-f]{64}')

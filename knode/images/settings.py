@@ -18,7 +18,12 @@ def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None
     shared = config.layer_store
     hosts = Hosts.of(config.registry_mirrors, config.insecure_registries)
     docker_config = Path(os.environ.get('DOCKER_CONFIG') or os.path.expanduser('~/.docker'))
-    registry = RegistryImages(env, Place(shared, config.name, architecture(), hosts, docker_config, network))
+    hosted = None
+    if config.registry_port:
+        from knode.images.registry.hosted import Hosted  # noqa: PLC0415 — few clusters have a registry
+
+        hosted = Hosted(env.disk, shared, config.registry_port)
+    registry = RegistryImages(env, Place(shared, config.name, architecture(), hosts, docker_config, network, hosted))
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls
     return ImageStore(
         env, config.data_dir / 'images', registry=registry, sources=config.image_sources, at_once=at_once, shared=shared

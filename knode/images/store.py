@@ -146,7 +146,7 @@ class ImageStore:
         lost = self.registry is not None and self.registry.is_incomplete(parse(reference))
         if stand_in and self._sources[0] == 'catalogue' and not lost and (image := catalogue.stand_in(reference)):
             return image
-        if 'registry' in self._sources:
+        if 'registry' in self._sources or self.is_hosted(reference):
             return None
         others = f', host:/path, py://module:function or one of {", ".join(sorted(NAMED))}' if stand_in else ''
         remedy = f'use `kctl image load`{others}'
@@ -161,8 +161,24 @@ class ImageStore:
         except InvalidImageName:  # `find` reports it
             return ''
 
+    def is_hosted(self, reference: str) -> bool:
+        """Whether the name is one of the cluster's own registry, which counts whatever the sources are."""
+        try:
+            return self.registry is not None and self.registry.hosted(parse(reference)) is not None
+        except InvalidImageName:
+            return False
+
+    def lacks_pushed(self, reference: str) -> bool:
+        """Whether an image was pushed under this name to the cluster's own registry, and is not unpacked here."""
+        try:
+            return self.registry is not None and self.registry.lacks_pushed(parse(reference))
+        except (InvalidImageName, OSError):  # `find` or the pull reports it
+            return False
+
     def is_pulled(self, reference: str, *, stand_in: bool = True) -> bool:
         """Whether `imagePullPolicy: Always` contacts a registry for this name."""
+        if self.is_hosted(reference):
+            return True
         if 'registry' not in self._sources or catalogue.is_program(reference) or reference.startswith(SCHEME):
             return False
         return self._sources[0] == 'registry' or not stand_in or catalogue.stand_in(reference) is None
@@ -194,6 +210,9 @@ class ImageStore:
         return image
 
     async def _fetch(self, pull: Pull, secrets: Secrets, may_stand_in: bool) -> Image:
+        if self.registry is not None and self.is_hosted(pull.reference):  # it waits for no download
+            pull.began_s = pull.asked_s
+            return await self.registry.pull(parse(pull.reference), Keyring(), pull.progress)
         if self.registry is None or 'registry' not in self._sources:
             raise ImageError('this node asks no registry (--image-sources)')
         reference = parse(pull.reference)

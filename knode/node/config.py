@@ -148,6 +148,9 @@ class NodeConfig(Config):
     insecure_registries: tuple[str, ...] = Field(
         (), description='HOST[:PORT] of registries without TLS. Registries on this machine need no entry.'
     )
+    registry_port: int = Field(
+        0, ge=0, le=65535, description="Port of the cluster's own registry, whose images are read from --image-dir."
+    )
     image_dir: Path | None = Field(
         None, description='Directory for image layers; default: in --data-dir. Local nodes of one user can share it.'
     )

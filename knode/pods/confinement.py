@@ -103,7 +103,7 @@ class Confinement:
                     f'remove runAsUser, or have an administrator run `kctl image pull {reference}`'
                 )
             return security.bounding(wishes, can)
-        if self._state.confined and registry is not None:
+        if self._state.confined and registry is not None and not self._host.images.is_hosted(reference):
             host = parse(reference).host
             if is_local(URL(f'//{host}').host or '') and host not in registry.place.hosts.insecure:
                 remedy = "Have it listed in the node's --insecure-registries"

@@ -106,6 +106,8 @@ class Pulls:
             if (pull := self._under_way.get(key)) is not None:
                 return self._follow(key, pull, now, say)
             self.release(wish.user)  # the container's image may have been changed during a pull
+            if self._host.images.lacks_pushed(reference):  # a push reaches every node, whatever the policy
+                return self._back_off(key, now, say) or self._start(wish, now)
             if (found := await self._present(wish)) is not None:
                 self._say_present(reference, found, policy, say)
                 return self._use(key, found)

@@ -30,6 +30,7 @@ FOREIGN = {
     'test runners, whose options depend on their plugins': {'pytest'},
     'programs that the quick tests do not have': {
         'docker', 'etcdctl', 'helm', 'kube-controller-manager', 'kube-scheduler', 'prometheus', 'schemathesis',
+        'skopeo', 'tilt',
     },
 }  # fmt: skip
 """The programs whose arguments are not checked, by reason."""

@@ -18,12 +18,13 @@ import structlog
 from yarl import URL
 
 from kcore.env import Env
-from kcore.network.http import read_prefix
+from kcore.network.http import TooLarge, read_all, read_prefix
 from knode.images.registry.hosts import Endpoint, Hosts, is_local
 from knode.images.registry.keyring import TOKEN_USER, Keyring, Login
+from knode.images.registry.manifests import ACCEPTED, MANIFEST_BYTES_MAX
 from knode.images.registry.proxies import SOCKS, proxy_of
 from knode.images.registry.tokens import Challenge, basic, challenges
-from knode.node.errors import RegistryRefused, RegistryUnreachable
+from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 log = structlog.get_logger('knode.images')
 
@@ -89,6 +90,18 @@ class Repository:
                 break
             await asyncio.sleep(refused.retry_after_s or PAUSE_S * 2**attempt * (1 + self._web.env.rng.random()))
         raise refused
+
+    async def document(self, path: str) -> bytes:
+        """Read a manifest or a configuration. Raises ImageError."""
+        answer = await self.request('GET', path, {'Accept': ACCEPTED})
+        try:
+            return await read_all(answer, MANIFEST_BYTES_MAX)
+        except TooLarge:
+            raise ImageError(f'{path} is larger than {MANIFEST_BYTES_MAX} bytes') from None
+        except (aiohttp.ClientError, TimeoutError) as e:
+            raise RegistryUnreachable(f'{path}: {str(e) or type(e).__name__}') from e
+        finally:
+            answer.close()
 
     async def _authorized(self, method: str, url: URL, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
         """One request to one host, repeated if that host asks for credentials."""

@@ -6,6 +6,7 @@ import asyncio
 import os
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import aiohttp
 
@@ -28,6 +29,9 @@ from knode.node.errors import ImageError
 from knode.node.linux import userns
 from knode.runtime.capabilities import NO_NAMESPACE, NO_OVERLAY
 
+if TYPE_CHECKING:
+    from knode.images.registry.hosted import Hosted
+
 READ_BYTES = 1 << 20
 
 
@@ -43,6 +47,8 @@ class Place:
     """Directory of Docker's config.json."""
     network: NodeNetwork | None = None
     """The node's own network in a private cluster."""
+    hosted: Hosted | None = None
+    """The cluster's own registry."""
 
 
 class RegistryImages:
@@ -104,6 +110,18 @@ class RegistryImages:
         stored = self.records.find(reference)
         return stored is not None and self._installer is not None and bool(self._installer.missing(stored.chain))
 
+    def hosted(self, reference: Reference) -> Hosted | None:
+        """The cluster's own registry, if the name is one of its names."""
+        hosted = self.place.hosted
+        return hosted if hosted is not None and reference.host in hosted.hosts else None
+
+    def lacks_pushed(self, reference: Reference) -> bool:
+        """Whether the cluster's own registry has an image of this name that is not unpacked here. Raises OSError."""
+        hosted = self.hosted(reference)
+        return hosted is not None and hosted.has_other(
+            reference, self.records.find(reference) if self.find(reference) else None
+        )
+
     async def verify(self, reference: Reference) -> str:
         """Check the image's files, once in the life of the agent. Returns any damage, with its repair."""
         stored = self.records.find(reference)
@@ -115,6 +133,9 @@ class RegistryImages:
     async def pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> Image:
         """Pull an image from its registry. Raises ImageError."""
         installer, place = await self.installer(), self.place
+        if hosted := self.hosted(reference):
+            stored = await hosted.install(installer, reference, place.architecture, progress)
+            return _image(installer.store, reference, stored)
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts)
         puller = Puller(Web(self._env, place.hosts, self._session()), installer, place.architecture)

@@ -27,7 +27,7 @@ T = TypeVar('T')
 ALSO_RUNS = {'amd64': '386', 'arm64': 'arm'}
 """The 32-bit architecture that a processor takes if an image has nothing better."""
 _ALIASES = {'x86_64': 'amd64', 'x86-64': 'amd64', 'aarch64': 'arm64', 'i386': '386', 'armhf': 'arm', 'armel': 'arm'}
-_DIGEST = re.compile(r'sha256:[0-9a-f]{64}')
+DIGEST = re.compile(r'sha256:[0-9a-f]{64}')
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Descriptor:
     @classmethod
     def of(cls, found: Any) -> Descriptor:
         """Parse a descriptor from a manifest. Raises ImageError."""
-        if not isinstance(found, Mapping) or not _DIGEST.fullmatch(str(found.get('digest'))):
+        if not isinstance(found, Mapping) or not DIGEST.fullmatch(str(found.get('digest'))):
             raise ImageError('the manifest names a blob without a sha256 digest')
         size = found.get('size')
         if not isinstance(size, int) or size < 0:
@@ -155,7 +155,7 @@ def config(text: bytes) -> ImageConfig:
     """Parse an image configuration. Raises ImageError."""
     document = _folded(decode(text, 'configuration'))
     diff_ids = section(document, 'rootfs').get('diff_ids')
-    if not isinstance(diff_ids, list) or not all(_DIGEST.fullmatch(str(d)) for d in diff_ids):
+    if not isinstance(diff_ids, list) or not all(DIGEST.fullmatch(str(d)) for d in diff_ids):
         raise ImageError('this is not a container image: its configuration names no layers')
     of = _folded(section(document, 'config'))
     pairs = (pair.partition('=') for pair in _texts(of.get('env')))

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-
-import aiohttp
+from typing import Protocol
 
 from kcore.meta.objects import Obj
-from kcore.network.http import TooLarge, read_all
 from knode.images.reference import Reference
 from knode.images.registry import manifests
 from knode.images.registry.client import BUSY, Repository
 from knode.images.registry.manifests import Descriptor, ImageConfig, Manifest
-from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
+from knode.node.errors import ImageError, RegistryRefused
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +21,14 @@ class Resolved:
     config: ImageConfig
 
 
-async def resolve(repository: Repository, reference: Reference, architecture: str) -> Resolved:
+class Documents(Protocol):
+    """A repository from which manifests and configurations can be read."""
+
+    async def document(self, path: str) -> bytes:
+        """path: `manifests/TAG`, `manifests/DIGEST` or `blobs/DIGEST`. Raises ImageError."""
+
+
+async def resolve(repository: Documents, reference: Reference, architecture: str) -> Resolved:
     """Read an image's manifest and configuration for this architecture. Raises ImageError."""
     document, digest = await _document(repository, reference.target)
     unlabelled = False
@@ -34,7 +39,7 @@ async def resolve(repository: Repository, reference: Reference, architecture: st
             unlabelled = not manifests.platform_of_entry(entry)
             document, _digest = await _document(repository, Descriptor.of(entry).digest)
     manifest = manifests.manifest(document)
-    config = manifests.config(await _read(repository, f'blobs/{manifest.config.digest}', manifest.config))
+    config = manifests.config(await _blob(repository, manifest.config))
     if unlabelled:
         config = manifests.best([(config.platform, config)], architecture)
     manifests.check_runnable(config, len(manifest.layers))
@@ -53,26 +58,18 @@ async def current_digest(repository: Repository, reference: Reference) -> str:
     return answer.headers.get('Docker-Content-Digest', '')
 
 
-async def _document(repository: Repository, target: str) -> tuple[Obj, str]:
+async def _document(repository: Documents, target: str) -> tuple[Obj, str]:
     """A manifest or index, with its digest."""
-    text = await _read(repository, f'manifests/{target}')
+    text = await repository.document(f'manifests/{target}')
     digest = manifests.digest_of(text)
     if ':' in target and target != digest:
         raise ImageError(f'the manifest is {digest} instead of {target}')
     return manifests.decode(text, 'manifest'), digest
 
 
-async def _read(repository: Repository, path: str, blob: Descriptor | None = None) -> bytes:
-    """Read a small document, and verify it against `blob`. Raises ImageError."""
-    answer = await repository.request('GET', path, {'Accept': manifests.ACCEPTED})
-    try:
-        text = await read_all(answer, manifests.MANIFEST_BYTES_MAX)
-    except TooLarge:
-        raise ImageError(f'{path} is larger than {manifests.MANIFEST_BYTES_MAX} bytes') from None
-    except (aiohttp.ClientError, TimeoutError) as e:
-        raise RegistryUnreachable(f'{path}: {str(e) or type(e).__name__}') from e
-    finally:
-        answer.close()
-    if blob is not None and (len(text), manifests.digest_of(text)) != (blob.size, blob.digest):
+async def _blob(repository: Documents, blob: Descriptor) -> bytes:
+    """Read a small blob, and verify it."""
+    text = await repository.document(f'blobs/{blob.digest}')
+    if (len(text), manifests.digest_of(text)) != (blob.size, blob.digest):
         raise ImageError(f'the downloaded blob is {manifests.digest_of(text)} instead of {blob.digest}')
     return text

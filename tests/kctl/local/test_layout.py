@@ -21,6 +21,7 @@ from kctl.local.layout import ADDRESSES, PORTS, ClusterError, Layout
 from kctl.local.places import choose
 from kctl.verbs.agent import image_flags
 from knode.network.proxy.gate import may_reach
+from tests.support.ports import free_port
 
 ENV = Env.real()
 
@@ -294,8 +295,27 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'pod_network': 'private', 'pod_range': '10.1.0.0/16', 'service_range': '10.2.0.0/16'}
         | {'published': ('8080:80',), 'mounts': ('/a:/b',), 'component_pods': True},
         {'devices': ('gpu=2',)},
+        {'registry': True, 'registry_port': 5001},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
         assert read.items() >= written.items()
     assert read == written | {'data': tmp_path}
+
+
+def test_a_registry_and_its_port_are_kept_until_the_options_change(tmp_path: Path) -> None:
+    def flags(**options: int) -> list[str]:
+        Plan(layout := start(tmp_path, nodes=1, **options), ENV).prepare()
+        layout.save(ENV)
+        wanted = ('--port', '--registry-port')
+        return [c.flags[i + 1] for c in Plan(layout, ENV).components() for i, f in enumerate(c.flags) if f in wanted]
+
+    assert start(tmp_path, registry=True).registry_host == 'localhost:6455'
+    assert flags() == []
+    port = free_port()
+    assert flags(registry_port=port) == flags() == [str(port)] * 2
+    assert flags(registry=False) == []
+    with pytest.raises(ClusterError, match='6443 is reserved'):
+        flags(registry_port=6443)
+    with socket.create_server(('127.0.0.1', port)), pytest.raises(ClusterError, match='port with --registry-port'):
+        flags(registry=True)

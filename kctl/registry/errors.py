@@ -1,0 +1,16 @@
+"""The registry's refusals. Source of the codes and the body: opencontainers/distribution-spec, "Error Codes"."""
+
+from __future__ import annotations
+
+import orjson
+
+
+class Refusal(Exception):
+    def __init__(self, status: int, code: str, message: str) -> None:
+        super().__init__(message)
+        self.status, self.code = status, code
+
+    @property
+    def body(self) -> bytes:
+        message = str(self).encode(errors='replace').decode()  # it may quote any bytes of a request
+        return orjson.dumps({'errors': [{'code': self.code, 'message': message}]})
