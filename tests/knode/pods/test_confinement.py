@@ -11,7 +11,10 @@ import pytest
 from kclient.errors import ClientError
 from kcore.contracts.programs import ENFORCE, HELLO
 from knode.images.catalogue import program, stand_in
+from knode.images.registry.hosted import Hosted
 from knode.images.registry.hosts import Hosts
+from knode.images.registry.images import Place, RegistryImages
+from knode.images.store import ImageStore
 from knode.node.errors import ContainerConfigError, ImageError, RunError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.confinement import Confinement
@@ -35,9 +38,10 @@ def node(env, tmp_path):
 
         driver = SimpleNamespace(capabilities=can)
         hosts = Hosts(insecure=frozenset({'localhost:5000'}))
+        place = Place(tmp_path, 'node', 'amd64', hosts, tmp_path, hosted=Hosted(env.disk, tmp_path, 6455))
         host = SimpleNamespace(
             env=env, default_driver=driver, objects=SimpleNamespace(read=read), machine_programs=programs,
-            images=SimpleNamespace(registry=SimpleNamespace(place=SimpleNamespace(hosts=hosts))),
+            images=ImageStore(env, tmp_path, registry=RegistryImages(env, place)),
         )  # fmt: skip
         pod = {'metadata': {'name': 'p', 'namespace': 'team', 'uid': 'u', **(meta or {})}, 'spec': {}}
         handle = Handle('process', 'u', '', 1, 1, own_network=own_network)
@@ -88,7 +92,7 @@ async def test_a_node_that_refuses_machine_programs_runs_only_those_of_static_po
 
 async def test_a_pull_gets_no_more_rights_than_its_container(node):
     confined, free = await node('baseline'), await node('')
-    for image in ('localhost:5000/app', 'registry.test/app'):
+    for image in ('localhost:5000/app', 'localhost:6455/app', 'registry.test/app'):
         confined.pull_rights({'image': image})
     free.pull_rights({'image': '127.0.0.1:8080/app'})
     with pytest.raises(ImageError, match='--insecure-registries'):
