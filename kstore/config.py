@@ -37,7 +37,16 @@ class StoreConfig(Config):
     cluster: str = Field(
         'kubeling', min_length=1, description='Name of the cluster. Members of another cluster are refused.'
     )
-    http: Address | None = Field(None, description='HOST:PORT for /health and /metrics; none by default.')
+    http: Address | None = Field(None, description='HOST:PORT for only health and metrics; none by default.')
+    gateway: bool = Field(True, description="Serve etcd's JSON gateway below /v3/ on the client port.")
+    cors: tuple[str, ...] = Field((), description='Origins of the web pages that may use the client port; * for all.')
+    host_whitelist: tuple[str, ...] = Field(
+        (), description='Host names that HTTP requests without TLS may use; empty or * for all.'
+    )
+    max_request_bytes: int = Field(
+        1536 << 10, ge=1, le=3 << 20, description="Largest write through etcd's API. One value has at most 1.5 MiB."
+    )
+    max_concurrent_streams: int = Field(10_000, ge=1, lt=1 << 32, description='Open gRPC calls on one connection.')
     tls_cert: Path | None = Field(None, description='Certificate of this member (PEM), for clients and peers.')
     tls_key: Path | None = Field(None, description='Private key of --tls-cert.')
     tls_ca: Path | None = Field(None, description='CA of the certificates that clients and peers must present.')

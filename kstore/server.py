@@ -73,7 +73,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
     claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     member = Member(config, env, Engine(backend))
-    member.guests = Entrance(member, env)
+    entrance = member.guests = Entrance(member, env)
     member.verifier.urgent = backend.converted  # the checksums cannot tell what was damaged before
     try:
         claim()
@@ -84,9 +84,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
                 start_essential(group, 'tables', _guard_tables(backend, member))
                 start_essential(group, 'member', member.run(dialling))
                 if config.http is not None:
-                    from kstore.member.http import serve  # noqa: PLC0415 — the HTTP stack is not loaded for nothing
-
-                    start_essential(group, 'http', serve(member, env.net, config.http))
+                    start_essential(group, 'http', entrance.serve_probes(config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)
                 await member.leader_known.wait()
                 env.disk.remove(config.data_dir / datadir.DAMAGE)

@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from kcore import etcd
 from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.tasks import start_detached
 from kstore.member.member import Member
 from kstore.wire import cluster_id
 
-VERSION = '3.5.21'
-"""The release of etcd that we report. Kubernetes trusts requests for a watch's progress from 3.5.13 on."""
+VERSION = etcd.VERSION
 Handler = Callable[..., Any]
 """Serves a method. A GrpcError or a StoreError that it raises ends the call.
 

@@ -20,11 +20,8 @@ from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
 from kstore.door.core import Door, Handler
 
-REQUEST_BYTES_MAX = 1536 * 1024
-"""etcd's limit for a write, with the envelope that it adds for its log."""
 ENVELOPE_BYTES = 17
-MESSAGE_BYTES_MAX = REQUEST_BYTES_MAX + 512 * 1024
-"""etcd's limit for any message."""
+"""What etcd adds to a write before it compares the size with its limit."""
 LEADERLESS_S = 3.0
 """Streams that asked for a leader are ended when there has been none for this long."""
 _WRITES = frozenset({'KV/Put', 'KV/DeleteRange', 'KV/Txn'})
@@ -37,6 +34,7 @@ class Dispatcher:
     def __init__(self, door: Door, handlers: Mapping[str, Handler]) -> None:
         self._door, self._member, self._node = door, door.member, door.member.node
         self._routes = {METHODS[name].path: (METHODS[name], handler) for name, handler in handlers.items()}
+        self._write_bytes_max = door.member.config.max_request_bytes - ENVELOPE_BYTES
         self._led: dict[Call, None] = {}
         """The streams that asked for a leader."""
         self._leaderless: asyncio.TimerHandle | None = None
@@ -59,6 +57,13 @@ class Dispatcher:
         else:
             call.on_message = partial(self._handle, method, handler, call)
 
+    @staticmethod
+    def labels(name: str) -> tuple[str, ...]:
+        """A method's type, service and name in the metrics."""
+        method = METHODS[name]
+        kind = 'bidi_stream' if method.streams_requests else 'server_stream' if method.streams_responses else 'unary'
+        return kind, *method.path[1:].decode().split('/')
+
     def _admit(self, method: Method, call: Call) -> None:
         if self._node.is_learner and method.name not in _OF_LEARNERS:
             raise errors.NOT_SUPPORTED_FOR_LEARNER()
@@ -71,7 +76,7 @@ class Dispatcher:
                 self._led[call] = None
 
     def _handle(self, method: Method, handler: Handler, call: Call, message: bytes) -> None:
-        if len(message) > REQUEST_BYTES_MAX - ENVELOPE_BYTES and method.name in _WRITES:
+        if len(message) > self._write_bytes_max and method.name in _WRITES:
             raise errors.REQUEST_TOO_LARGE()
         request = _decode(method, message)
         if method.name == 'KV/Range' and self._node.is_learner and not request.serializable:

@@ -4,24 +4,39 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
+from kcore.config import split_address
 from kcore.env import Env
-from kstore.member.connection import Guests
 from kstore.member.member import Member
+
+if TYPE_CHECKING:
+    from kstore.door.front import Front
 
 
 class Entrance:
     def __init__(self, member: Member, env: Env) -> None:
         self._member, self._env = member, env
-        self._front: Guests | None = None
+        self._front: Front | None = None
 
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
-        if self._front is None:
-            from kstore.door.front import Front  # noqa: PLC0415
+        self._opened().accept(transport, first, on_lost)
 
-            self._front = Front(self._member, self._env)
-        self._front.accept(transport, first, on_lost)
+    async def serve_probes(self, address: str) -> None:
+        """Serve only health and metrics at an address, until cancelled. Raises OSError when it is taken."""
+        server = await self._env.net.listen(lambda: self._opened().probe_connection(), *split_address(address))
+        try:
+            await asyncio.Event().wait()
+        finally:
+            server.close()
 
     def close(self) -> None:
         if self._front is not None:
             self._front.close()
+
+    def _opened(self) -> Front:
+        if self._front is None:
+            from kstore.door.front import Front  # noqa: PLC0415
+
+            self._front = Front(self._member, self._env)
+        return self._front

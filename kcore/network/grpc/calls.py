@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Protocol
+from typing import Any
 
 import structlog
 
+from kcore.network.exchange import Exchange
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.http2.fields import Field
-from kcore.network.http2.streams import Block, Receiver
 
 log = structlog.get_logger('kcore.grpc')
 
@@ -25,26 +26,8 @@ CLIENT_UNSENT_MAX = 256 * MIB
 """Unsent bytes at which a connection is closed. Only replies that could not wait for `when_writable` get this far."""
 GRACE_S = 0.05
 """Added to a deadline, so that a client that is alive reports it in its own words."""
-
-
-class Exchange(Protocol):
-    """A request and its response: a stream of HTTP/2, or its like."""
-
-    receiver: Receiver
-    is_received: bool
-    is_closed: bool
-    unsent: int
-    on_drained: Callable[[], None] | None
-
-    def begin(self, headers: Block, *, end: bool = False) -> None: ...
-
-    def send(self, data: bytes) -> None: ...
-
-    def end(self, data: bytes = b'', trailers: Block = ()) -> None: ...
-
-    def reset(self) -> None: ...
-
-    def throttle(self, *, on: bool) -> None: ...
+_TIMEOUT = re.compile(rb'(\d{1,8})([HMSmun])').fullmatch
+_UNITS = {b'H': 3600, b'M': 60, b'S': 1, b'm': 1e-3, b'u': 1e-6, b'n': 1e-9}
 
 
 @dataclass(slots=True)
@@ -80,10 +63,17 @@ class Server:
     """The status for an exception of the application. None means that it is a bug."""
     busy: Callable[[], GrpcError] = lambda: GrpcError(Code.RESOURCE_EXHAUSTED, 'too many requests')
     message_bytes_max: int = 4 * MIB
-    calls: Budget = field(default_factory=lambda: Budget(50_000, 100))
+    streams: Budget = field(default_factory=lambda: Budget(50_000, 100))
     received: Budget = field(default_factory=lambda: Budget(128 * MIB, 4 * MIB))
     """The bytes of requests that are still incomplete."""
     unsent: Budget = field(default_factory=lambda: Budget(64 * MIB, 4 * MIB))
+    bytes_received: int = 0
+    bytes_sent: int = 0
+
+    def check_size(self, size: int) -> None:
+        """Raise GrpcError for a message that is too large."""
+        if size > (most := self.message_bytes_max):
+            raise GrpcError(Code.RESOURCE_EXHAUSTED, f'grpc: received message larger than max ({size} vs. {most})')
 
 
 class Client:
@@ -92,7 +82,7 @@ class Client:
     def __init__(self, server: Server, transport: asyncio.Transport) -> None:
         self.server, self.transport = server, transport
         self.loop = asyncio.get_running_loop()
-        self.calls, self.received, self.unsent = Share(server.calls), Share(server.received), Share(server.unsent)
+        self.received, self.unsent = Share(server.received), Share(server.unsent)
         self.waiting: OrderedDict[Call, None] = OrderedDict()
         """The calls that are not writable only because of the others."""
 
@@ -131,7 +121,6 @@ class Call(ABC):
         self._writers: deque[Callable[[], object]] | None = None
         self._closers: list[Callable[[], object]] = []
         self._is_throttled = False
-        client.calls.add(1)
         exchange.receiver = self
 
     # — for the handler —
@@ -194,23 +183,17 @@ class Call(ABC):
             self.when_writable(room.set)
             await room.wait()
 
-    def expire_in(self, seconds: float) -> None:
-        error = GrpcError(Code.DEADLINE_EXCEEDED, 'context deadline exceeded')
-        self.when_closed(self._client.loop.call_later(seconds + GRACE_S, self.end, error).cancel)
-
     # — for the connection —
 
     def start(self, path: bytes) -> None:
         """Hand the call to the application."""
-        if self._client.calls.is_spent:
-            self.end(self._client.server.busy())
-        else:
-            self.run(self._client.server.serve, path, self)
+        self.run(self._admit, path)
         if self._exchange.is_received:
             self.on_end(())
 
     def on_data(self, data: bytes) -> None:
         if not self.is_closed:
+            self._client.server.bytes_received += len(data)
             self._buffer += data
             self.run(self._read)
 
@@ -250,8 +233,18 @@ class Call(ABC):
     def _finish(self, error: GrpcError | None) -> None:
         """End the response."""
 
+    def _admit(self, path: bytes) -> None:
+        client = self._client
+        if b'grpc-timeout' in self.metadata:
+            if not (found := _TIMEOUT(self.metadata[b'grpc-timeout'])):
+                raise GrpcError(Code.INTERNAL, 'malformed grpc-timeout')
+            late = GrpcError(Code.DEADLINE_EXCEEDED, 'context deadline exceeded')
+            self.when_closed(client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self.end, late).cancel)
+        client.server.serve(path, self)
+
     def _write(self, data: bytes) -> None:
         exchange, client = self._exchange, self._client
+        client.server.bytes_sent += len(data)
         exchange.send(data)
         if exchange.unsent:
             if client.unsent.used > CLIENT_UNSENT_MAX and not client.transport.is_closing():
@@ -295,7 +288,7 @@ class Call(ABC):
     def _on_drained(self) -> None:
         self._release()
         if self.is_closed:
-            self._client.loop.call_soon(self._exchange.reset)
+            self._client.loop.call_soon(self._exchange.reset)  # if the client is still sending
         elif self._writers:
             self._client.loop.call_soon(self.wake)
 
@@ -317,7 +310,6 @@ class Call(ABC):
             return
         self.is_closed = True
         self.on_message = self.on_half_close = _ignore
-        self._client.calls.add(-1)
         if self._buffered or self._buffer:
             self._buffer.clear()
             self._count_buffer()

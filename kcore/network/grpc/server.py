@@ -3,46 +3,48 @@
 from __future__ import annotations
 
 import asyncio
-import re
+from abc import abstractmethod
 
-from kcore.network.grpc.calls import Call, Client, Server
+from kcore.network.grpc.calls import Call, Client, Server, Share
 from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, GrpcError, prefixed, trailers_of
-from kcore.network.http2 import fields
+from kcore.network.http2 import fields, frames
 from kcore.network.http2.fields import Head
+from kcore.network.http2.frames import StreamViolation
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import Limits, Stream
 
-LIMITS = Limits(streams=10_000, credits=10)
-"""Go's clients put all their calls on one connection, and may cancel them all at once."""
+CREDITS = 10
+"""The multiple of HTTP/2's usual credit. Go's clients may cancel thousands of calls at once."""
 _HEADERS = fields.encode([(b':status', b'200'), (b'content-type', CONTENT_TYPE)])
 _OK = fields.encode([(b'grpc-status', b'0')])
-_TIMEOUT = re.compile(rb'(\d{1,8})([HMSmun])').fullmatch
-_UNITS = {b'H': 3600, b'M': 60, b'S': 1, b'm': 1e-3, b'u': 1e-6, b'n': 1e-9}
 
 
 class GrpcConnection(ServerConnection):
-    def __init__(self, transport: asyncio.Transport, server: Server) -> None:
-        super().__init__(transport, LIMITS)
+    def __init__(self, transport: asyncio.Transport, server: Server, streams_max: int) -> None:
+        super().__init__(transport, Limits(streams_max, credits=CREDITS))
         self.client = Client(server, transport)
+        self._share = Share(server.streams)
 
     def on_request(self, stream: Stream, head: Head) -> None:
+        self._count_streams()
+        if self._share.is_spent:
+            raise StreamViolation('the server has too many calls', frames.Code.REFUSED_STREAM)
         metadata = dict(head.headers)
-        if head.method != b'POST' or not metadata.get(b'content-type', b'').startswith(CONTENT_TYPE):
+        if head.method == b'POST' and metadata.get(b'content-type', b'').startswith(CONTENT_TYPE):
+            GrpcCall(self.client, stream, metadata).start(head.path)
+        else:
             self.on_other_request(stream, head)
-            return
-        call = GrpcCall(self.client, stream, metadata)
-        if b'grpc-timeout' in metadata:
-            if found := _TIMEOUT(metadata[b'grpc-timeout']):
-                call.expire_in(int(found[1]) * _UNITS[found[2]])
-            else:
-                call.end(GrpcError(Code.INTERNAL, 'malformed grpc-timeout'))
-                return
-        call.start(head.path)
 
+    @abstractmethod
     def on_other_request(self, stream: Stream, head: Head) -> None:
-        """Answer a request that is not gRPC."""
-        stream.begin([(b':status', b'415')], end=True)
-        stream.reset()
+        """Serve a request that is not gRPC."""
+
+    def _forget(self, stream: Stream) -> None:
+        super()._forget(stream)
+        self._count_streams()
+
+    def _count_streams(self) -> None:
+        self._share.add(len(self.streams) - self._share.used)
 
 
 class GrpcCall(Call):
@@ -59,8 +61,7 @@ class GrpcCall(Call):
     def _next_size(self) -> int:
         size: int
         is_compressed, size = PREFIX.unpack_from(self._buffer)
-        if size > (most := self._client.server.message_bytes_max):
-            raise GrpcError(Code.RESOURCE_EXHAUSTED, f'grpc: received message larger than max ({size} vs. {most})')
+        self._client.server.check_size(size)
         if is_compressed:
             name = self.metadata.get(b'grpc-encoding', b'')[:100].decode(errors='replace')
             raise GrpcError(Code.UNIMPLEMENTED, f'grpc: Decompressor is not installed for grpc-encoding "{name}"')

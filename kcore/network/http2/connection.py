@@ -24,6 +24,7 @@ HELD_BYTES_MAX = 64 * 1024
 """Reading pauses beyond this many bytes of waiting input, or of output added to a full socket."""
 SMALL_BYTES = 64
 """A smaller piece of a body costs credit, unless it is the last."""
+ABANDONED_MAX = 20_000
 BLOCKS_MAX, BLOCK_BYTES_MAX = 16, 1024
 """How many decoded blocks of headers a connection remembers, and up to which size."""
 
@@ -284,7 +285,7 @@ class Connection(asyncio.Protocol, ABC):
         self.streams.pop(stream.number, None)
         if not stream.is_received:
             self._abandoned[stream.number] = None
-            if len(self._abandoned) > 2 * self._output.limits.streams:
+            if len(self._abandoned) > min(2 * self._output.limits.streams, ABANDONED_MAX):
                 self._abandoned.popitem(last=False)
         if self._is_ending:
             self._on_ending()

@@ -217,13 +217,14 @@ class Stream:
         else:
             self._chunks.popleft()
         self.unsent -= size
+        on_drained = self.on_drained  # the last frame closes the stream, which drops it
         self._write(chunk)
         if self.unsent:
             output.ready[self] = None
             return
         self._wake()
-        if self.on_drained is not None:
-            self.on_drained()
+        if on_drained is not None:
+            on_drained()
 
     def _write(self, chunk: bytes | memoryview) -> None:
         output, size = self._output, len(chunk)

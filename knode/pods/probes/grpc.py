@@ -11,11 +11,10 @@ from kcore import protobuf
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.network.grpc.client import Channel
+from kcore.network.grpc.health import CHECK, SERVING
 from kcore.network.grpc.status import Code, GrpcError
 from knode.pods.probes.checks import user_agent
 
-CHECK = b'/grpc.health.v1.Health/Check'
-SERVING = 1
 STATUS_NAMES = {0: 'UNKNOWN', 1: 'SERVING', 2: 'NOT_SERVING', 3: 'SERVICE_UNKNOWN'}
 REPLY_BYTES_MAX = 1 << 16
 SHOWN_CHARS_MAX = 1 << 10

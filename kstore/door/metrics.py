@@ -1,35 +1,38 @@
-"""`--http`: `/health`, `/ready` and `/metrics` of one member, for probes and scrapers. Nothing else, and no secrets.
-
-`/health` asks the cluster: 200 when a linearizable read succeeds here in time, else 503 with a reason. `/ready` asks
-the member: 200 when it knows a leader. Metric names are etcd's where the meaning is the same.
-"""
+"""The metrics of a member. Their names are etcd's where the meaning is the same."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from aiohttp import web
+from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from kcore.buckets import Buckets
-from kcore.env.net import Network
-from kcore.metrics import CONTENT_TYPE, CollectorRegistry, render
-from kcore.network.serving import serving
+from kcore.etcd import CLUSTER_VERSION
+from kcore.network.grpc.calls import Server
 from kstore import __version__
-from kstore.errors import StoreError
 from kstore.member.member import Member
 
-HEALTH_TIMEOUT_S = 2.0
-"""A linearizable read that takes longer makes a member unhealthy."""
+if TYPE_CHECKING:
+    from kstore.door.dispatch import Dispatcher
+
+_GRPC_LABELS = ('grpc_type', 'grpc_service', 'grpc_method')
+
+
+def render(member: Member, server: Server, dispatcher: Dispatcher | None, *, prefixes: bool) -> bytes:
+    """The text for a scraper. prefixes: with the use of space by prefix, which shows parts of keys. Raises Stopped."""
+    registry = CollectorRegistry()
+    ProcessCollector(registry=registry)
+    registry.register(MemberCollector(member, server, dispatcher, prefixes=prefixes))
+    return generate_latest(registry)
 
 
 class MemberCollector:
     """Reads the figures at scrape time: serving a request costs nothing extra."""
 
-    def __init__(self, member: Member) -> None:
-        self._member = member
+    def __init__(self, member: Member, server: Server, dispatcher: Dispatcher | None, *, prefixes: bool) -> None:
+        self._member, self._server, self._dispatcher, self._prefixes = member, server, dispatcher, prefixes
 
     def collect(self) -> Iterable[Metric]:
         status = self._member.status()
@@ -67,7 +70,9 @@ class MemberCollector:
             yield GaugeMetricFamily(name, text, value)
         version = GaugeMetricFamily('etcd_server_version', 'What runs here', labels=['server_version'])
         version.add_metric([__version__], 1)
-        yield version
+        cluster = GaugeMetricFamily('etcd_cluster_version', "The release of etcd's API", labels=['cluster_version'])
+        cluster.add_metric([CLUSTER_VERSION.rpartition('.')[0]], 1)
+        yield from (version, cluster)
         yield from self._counters()
         yield _histogram(
             'etcd_disk_wal_fsync_duration_seconds',
@@ -78,7 +83,9 @@ class MemberCollector:
             'etcd_disk_backend_commit_duration_seconds', 'Bringing the state to the disk', self._member.flusher.commits
         )
         yield from self._peers(status)
-        yield from self._by_prefix()
+        yield from self._calls()
+        if self._prefixes:
+            yield from self._by_prefix()
         yield from self._phases()
 
     def _counters(self) -> Iterable[Metric]:
@@ -92,9 +99,21 @@ class MemberCollector:
                 member.router.failed,
             ),
             'etcd_server_read_indexes_failed': ('Linearizable reads given up', member.barrier.failed),
+            'etcd_network_client_grpc_received_bytes': ("Bytes from etcd's clients", self._server.bytes_received),
+            'etcd_network_client_grpc_sent_bytes': ("Bytes to etcd's clients", self._server.bytes_sent),
         }
         for name, (text, value) in counters.items():
             yield CounterMetricFamily(name, text, value)
+
+    def _calls(self) -> Iterable[Metric]:
+        started = CounterMetricFamily('grpc_server_started', 'Calls begun', labels=_GRPC_LABELS)
+        handled = CounterMetricFamily('grpc_server_handled', 'Calls ended', labels=(*_GRPC_LABELS, 'grpc_code'))
+        if (dispatcher := self._dispatcher) is not None:
+            for name, count in dispatcher.started.items():
+                started.add_metric(dispatcher.labels(name), count)
+            for (name, code), count in dispatcher.handled.items():
+                handled.add_metric((*dispatcher.labels(name), code.text), count)
+        return started, handled
 
     def _peers(self, status: dict[str, Any]) -> Iterable[Metric]:
         active = GaugeMetricFamily('etcd_network_active_peers', '1 while linked', labels=['Local', 'Remote'])
@@ -126,56 +145,3 @@ class MemberCollector:
 
 def _histogram(name: str, text: str, found: Buckets) -> Metric:
     return HistogramMetricFamily(name, text, buckets=found.form(), sum_value=found.total)
-
-
-class Probes:
-    """The handlers of `/health`, `/ready` and `/metrics`."""
-
-    def __init__(self, member: Member) -> None:
-        self._member = member
-        self._registry = CollectorRegistry()
-        self._registry.register(MemberCollector(member))
-
-    async def health(self, _: web.Request) -> web.Response:
-        done: asyncio.Future[StoreError | None] = asyncio.get_running_loop().create_future()
-
-        def ready(error: StoreError | None) -> None:
-            if not done.done():
-                done.set_result(error)
-
-        self._member.barrier.read(ready)
-        try:
-            async with asyncio.timeout(HEALTH_TIMEOUT_S):
-                error = await done
-        except TimeoutError:
-            return _answer(f'a linearizable read took longer than {HEALTH_TIMEOUT_S:g} s')
-        return _answer(str(error) if error else '')
-
-    async def ready(self, _: web.Request) -> web.Response:
-        if self._member.verifier.corrupt:
-            return _answer(self._member.verifier.corrupt)
-        if not self._member.node.running:
-            return _answer('this member is starting')
-        if self._member.config.id in self._member.node.status().conf.learners:
-            return _answer('this member is a learner')
-        return _answer('' if self._member.node.leader_id else 'no leader is known')
-
-    async def metrics(self, _: web.Request) -> web.Response:
-        return web.Response(body=render(self._registry), headers={'Content-Type': CONTENT_TYPE})
-
-
-def _answer(reason: str) -> web.Response:
-    if reason:
-        return web.json_response({'health': 'false', 'reason': reason}, status=503)
-    return web.json_response({'health': 'true', 'reason': ''})
-
-
-async def serve(member: Member, net: Network, address: str) -> None:
-    """Serve until cancelled. Raises OSError when the address is taken."""
-    probes = Probes(member)
-    app = web.Application()
-    app.add_routes(
-        [web.get('/health', probes.health), web.get('/ready', probes.ready), web.get('/metrics', probes.metrics)]
-    )
-    async with serving(net, app, address):
-        await asyncio.Event().wait()
