@@ -1,6 +1,7 @@
 """A command: one write, as a client sends it and as the log stores it.
 
 Its encoding is the msgpack array `[client, sequence, acked, retry, action, *arguments]`. It is part of the log format.
+A member that knows who sent it stamps it: `[[name, since], command]`.
 """
 
 from __future__ import annotations
@@ -8,13 +9,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any
+from typing import Any, NamedTuple
 
 from kstore.errors import BadRequest, TooLarge
 from kstore.wire import pack, unpack
 
 COMMAND_BYTES_MAX = 4 * 1024 * 1024
 """Largest encoded command; a larger one is refused before it is proposed."""
+STAMPED = b'\x92'
+"""The first byte of a command that has a caller."""
 
 
 class Action(IntEnum):
@@ -30,9 +33,20 @@ class Action(IntEnum):
     CHECKPOINT = 8  # [[[lease, remaining], ...]] → [revision]
     NOTHING = 9  # [] → [revision]; a barrier
     MEMBER = 10  # [member, address] → [revision]; the address of a removed member is empty
+    UPGRADE = 11  # [[member, ...]] → [revision]; raises the level, which these members are known to have
+    AUTH = 12  # [verb, *arguments] → [revision]; see kstore.state.auth
+    ALARM = 13  # [member, 'NOSPACE' or 'CORRUPT', raised] → [revision]
 
 
 _ACTIONS = {int(action): action for action in Action}
+
+
+class Caller(NamedTuple):
+    """The user who makes a request."""
+
+    name: str
+    since: int = 0
+    """For a token, the auth revision at which its password was set; 0 for a certificate."""
 
 
 @dataclass(slots=True)
@@ -49,21 +63,31 @@ class Command:
     """The lowest sequence number whose result the client still waits for."""
     retry: bool = False
     """Whether an earlier attempt may have been applied."""
+    caller: Caller | None = None
 
     def encode(self) -> bytes:
-        return pack((self.client, self.sequence, self.acked, self.retry, self.action, *self.arguments))
+        data = pack((self.client, self.sequence, self.acked, self.retry, self.action, *self.arguments))
+        return data if self.caller is None else stamp(self.caller, data)
 
     @staticmethod
     def decode(data: bytes) -> Command:
         """Parse an encoded command. Raises ProtocolError, BadRequest. The state machine checks the arguments."""
         try:
-            client, sequence, acked, retry, number, *arguments = unpack(data)
+            fields, caller = unpack(data), None
+            if data[0] == 0x92:
+                caller, fields = Caller(*fields[0]), fields[1]
+            client, sequence, acked, retry, number, *arguments = fields
             action = _ACTIONS[number]
-        except (ValueError, TypeError, KeyError):
+        except (ValueError, TypeError, LookupError):
             raise BadRequest('malformed command') from None
         if not (type(client) is type(sequence) is type(acked) is int and 0 <= client < 1 << 64 and sequence >= 0):
             raise BadRequest('malformed command')
-        return Command(action, arguments, client, sequence, acked, retry)
+        return Command(action, arguments, client, sequence, acked, retry, caller)
+
+
+def stamp(caller: Caller, command: bytes) -> bytes:
+    """Add the caller to an encoded command."""
+    return STAMPED + pack(caller) + command
 
 
 def too_large(data: bytes) -> TooLarge:

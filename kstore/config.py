@@ -68,6 +68,14 @@ class StoreConfig(Config):
         0.0, ge=0, description='Log the timing of each write that takes longer at the leader; 0: off.'
     )
     compact_count: int = Field(1_000_000, ge=0, description='At most this many old revisions are kept; 0: no limit.')
+    auth_token_ttl_s: int = Field(300, gt=0, description="How long a token of etcd's protocol lasts without use.")
+    bcrypt_cost: int = Field(10, ge=4, le=16, description='Cost of the hashes of new passwords.')
+    certificate_users: bool = Field(
+        True, description="With auth enabled, the common name of a client's certificate names its user."
+    )
+    root_common_names: tuple[str, ...] = Field(
+        (), description='With auth enabled, certificates with these common names act as root.'
+    )
 
     @field_validator('peers')
     @classmethod

@@ -25,7 +25,7 @@ OWNER = 'member'
 ANYONE = 0
 """The owner recorded in a restored directory until its first start."""
 DAMAGE = 'damaged'
-VERSION = 2
+VERSION = 3
 
 _OWNER = re.compile(rb'((\d+) in format (\d+),.*) \[([0-9a-f]{8})\]\n')
 _OWNER_OF_1 = re.compile(rb'(\d+)\n')

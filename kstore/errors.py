@@ -146,6 +146,18 @@ class Refused(StoreError):
     code = 19
 
 
+class Outdated(StoreError):
+    """The command was the first to need a higher level of the store. It was not applied: send it as a new write."""
+
+    code = 20
+
+
+class Denied(StoreError):
+    """Auth does not allow the request, or the change of users and roles is invalid."""
+
+    code = 21
+
+
 def _tree(cls: type[StoreError]) -> list[type[StoreError]]:
     return [cls, *(d for child in cls.__subclasses__() for d in _tree(child))]
 

@@ -94,11 +94,12 @@ class Relation(IntEnum):
 
 class Do(IntEnum):
     """What an operation of a transaction does: `[PUT, key, value, lease, flags]`, `[DELETE, key, end, flags]`,
-    `[RANGE, *RangeQuery]`."""
+    `[RANGE, *RangeQuery]`, `[TXN, compares, success, failure]`."""
 
     PUT = 1
     DELETE = 2
     RANGE = 3
+    TXN = 4
 
 
 class RangeQuery(NamedTuple):
@@ -161,7 +162,7 @@ class CasReply:
 class TxnReply:
     revision: int
     succeeded: bool
-    results: list[WriteReply | DeleteReply | RangeReply]
+    results: list[WriteReply | DeleteReply | RangeReply | TxnReply]
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,9 @@ from kstore.errors import OK, ProtocolError, StoreError, to_wire
 
 MAGIC = 'kstore'
 VERSION = 1
+LEVEL = 2
+"""What this program's state machine understands. Level 2 adds nested transactions, keys over 480 bytes, negative lease
+ids, auth, and alarms raised by hand. A store begins at level 1: see `kstore.member.levels`."""
 FRAME_BYTES_MAX = 32 * 1024 * 1024
 """Largest frame read; a longer length prefix closes the connection."""
 REQUEST_BYTES_MAX = 5 * 1024 * 1024
@@ -70,6 +73,7 @@ class Op(IntEnum):
     ADMIN = 13
     DEFRAG = 14
     USAGE = 15
+    ALARMS = 16  # only between members
 
 
 class Stream(IntEnum):
@@ -105,9 +109,14 @@ class Hello:
     """Member id; 0 from a client."""
     address: str = ''
     """The address of a peer that has joined, for members that missed the join. Releases up to 0.2.0 ignore it."""
+    level: int = 1
+    """The LEVEL of a member that talks to another."""
+    proof: bytes = b''
+    """From a dialling peer its secret, and in the answer to a member the hash of one: see `kstore.member.access`."""
 
     def encode(self) -> bytes:
-        return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member, *filter(None, [self.address])]))
+        rest = [self.address, self.level, self.proof] if self.address or self.level > 1 else []
+        return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member, *rest]))
 
     @staticmethod
     def decode(payload: bytes) -> Hello:
@@ -115,12 +124,13 @@ class Hello:
         value = unpack(payload)
         if not isinstance(value, list) or len(value) < 5 or value[0] != MAGIC:
             raise ProtocolError('not a kstore connection')
-        _, version, role, cluster, member, address = [*value, ''][:6]
+        _, version, role, cluster, member, address, level, proof = [*value, *('', 1, b'')[len(value) - 5 :]][:8]
         if version != VERSION:
             raise ProtocolError(f'protocol version {version!r} is not supported, this is {VERSION}')
-        if role not in (Role.CLIENT, Role.PEER) or not isinstance(cluster, int) or not isinstance(member, int):
+        if role not in (Role.CLIENT, Role.PEER) or not all(isinstance(n, int) for n in (cluster, member, level)):
             raise ProtocolError('malformed hello')
-        return Hello(Role(role), cluster, member, address if isinstance(address, str) else '')
+        address, proof = address if isinstance(address, str) else '', proof if isinstance(proof, bytes) else b''
+        return Hello(Role(role), cluster, member, address, level, proof)
 
 
 def frame(payload: bytes) -> bytes:

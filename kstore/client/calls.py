@@ -24,6 +24,7 @@ from kstore.command import COMMAND_BYTES_MAX, Action, Command, too_large
 from kstore.errors import (
     Corrupt,
     NoLeader,
+    Outdated,
     SessionExpired,
     Stopped,
     StoreError,
@@ -205,12 +206,15 @@ class Calls:
             sequence = self._sequence = self._sequence + 1
             self._unacked[sequence] = None
             return await self._run(Op.WRITE, command, sequence)
+        except Outdated:
+            pass  # not applied, and the store's level has been raised for it
         except (Timeout, SessionExpired):
             self._session = 0  # what it was sent may still be applied: no later number may be taken for it
             raise
         finally:
             self._unacked.pop(sequence, None)
             self._slots.release()
+        return await self._write(*command)
 
     async def _open_session(self) -> None:
         """Make the session known before its first real write, so that an unknown session means a forgotten one."""

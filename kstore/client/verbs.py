@@ -128,15 +128,13 @@ class StoreClient(Calls):
 
         compare: `[key, end or None, Target, Relation, operand]`
         success, failure: `[Do.PUT, key, value, lease, flags]`, `[Do.DELETE, key, end, flags]`,
-                 `[Do.RANGE, *RangeQuery]`
+                 `[Do.RANGE, *RangeQuery]`, `[Do.TXN, compare, success, failure]`
         Raises:  BadRequest, TooLarge, LeaseNotFound, KeyNotFound, Compacted, FutureRevision.
         """
-        chosen = success, failure
-        revision, succeeded, raw = await self._write(
+        raw = await self._write(
             Action.TXN, [list(c) for c in compare], [list(o) for o in success], [list(o) for o in failure]
         )
-        operations = chosen[0] if succeeded else chosen[1]
-        return TxnReply(revision, succeeded, [_result(o[0], r) for o, r in zip(operations, raw, strict=True)])
+        return _txn_reply(success, failure, raw)
 
     async def compact(self, revision: int) -> int:
         """Forget what only reads below `revision` need; returns the store's revision.
@@ -238,7 +236,16 @@ class StoreClient(Calls):
         return WatchStream(self, start, end, revision, int(flags))
 
 
-def _result(what: int, raw: Any) -> WriteReply | DeleteReply | RangeReply:
+def _txn_reply(success: Sequence[Any], failure: Sequence[Any], raw: Any) -> TxnReply:
+    revision, succeeded, results = raw
+    operations = success if succeeded else failure
+    return TxnReply(revision, succeeded, [_result(o, r) for o, r in zip(operations, results, strict=True)])
+
+
+def _result(operation: Sequence[Any], raw: Any) -> WriteReply | DeleteReply | RangeReply | TxnReply:
+    what = operation[0]
+    if what == Do.TXN:
+        return _txn_reply(operation[2], operation[3], raw)
     if what == Do.PUT:
         return WriteReply(raw[0], key_value(raw[1]))
     if what == Do.DELETE:

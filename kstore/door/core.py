@@ -10,6 +10,7 @@ from kcore import etcd
 from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.tasks import start_detached
+from kstore.door.callers import Callers
 from kstore.member.member import Member
 from kstore.wire import cluster_id
 
@@ -27,6 +28,8 @@ class Door:
     def __init__(self, member: Member, env: Env) -> None:
         self.member, self.env = member, env
         self.cluster_id, self.member_id = cluster_id(member.config.cluster), member.config.id
+        self.callers = Callers(member.config, member.fsm, env.clock)
+        self.caller = self.callers.of
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._closers: list[Callable[[], object]] = []
         self._last_header = (0, 0), b''

@@ -22,6 +22,8 @@ from kstore.door.core import Door, Handler
 
 ENVELOPE_BYTES = 17
 """What etcd adds to a write before it compares the size with its limit."""
+EARLY_BYTES_MAX, EARLY_MESSAGE_BYTES = 1024 * 1024, 64
+"""What a stream may send while its token waits for the member to catch up, and what each message adds to its size."""
 LEADERLESS_S = 3.0
 """Streams that asked for a leader are ended when there has been none for this long."""
 _WRITES = frozenset({'KV/Put', 'KV/DeleteRange', 'KV/Txn'})
@@ -50,6 +52,41 @@ class Dispatcher:
         self.started[method.name] += 1
         call.when_closed(partial(self._closed, method, call))
         self._admit(method, call)
+        if self._door.callers.is_ahead(call):
+            self._bind_when_caught_up(method, handler, call)
+        else:
+            self._bind(method, handler, call)
+
+    def _bind_when_caught_up(self, method: Method, handler: Handler, call: Call) -> None:
+        """Keep the call's messages until this member knows the accounts for which its token was issued."""
+        early: list[bytes] = []
+        size, half_closed = 0, False
+
+        def keep(message: bytes) -> None:
+            nonlocal size
+            early.append(message)
+            size += len(message) + EARLY_MESSAGE_BYTES
+            if size > EARLY_BYTES_MAX and len(early) > 1:
+                raise errors.REQUEST_TOO_MANY_REQUESTS()
+
+        def half_close() -> None:
+            nonlocal half_closed
+            half_closed = True
+
+        def resume(error: Exception | None) -> None:
+            if error is not None or call.is_closed:
+                call.end(error)
+                return
+            self._bind(method, handler, call)
+            for message in early:
+                call.on_message(message)
+            if half_closed:
+                call.on_half_close()
+
+        call.streams_requests, call.on_message, call.on_half_close = method.streams_requests, keep, half_close
+        self._member.barrier.read(partial(call.run, resume))
+
+    def _bind(self, method: Method, handler: Handler, call: Call) -> None:
         if method.streams_requests:
             call.streams_requests = True
             take = handler(call)

@@ -25,12 +25,24 @@ _STATUS: dict[type[Exception], Callable[[], GrpcError]] = {
     ours.TooLarge: errors.REQUEST_TOO_LARGE,
     ours.Unreachable: errors.TIMEOUT_DUE_TO_CONNECTION_LOST,
 }
+_DENIALS = {
+    str(status()).removeprefix('etcdserver: '): status
+    for status in (
+        errors.INVALID_AUTH_MGMT, errors.INVALID_AUTH_TOKEN, errors.PERMISSION_DENIED, errors.PERMISSION_NOT_GRANTED,
+        errors.ROLE_ALREADY_EXIST, errors.ROLE_EMPTY, errors.ROLE_NOT_FOUND, errors.ROLE_NOT_GRANTED,
+        errors.ROOT_ROLE_NOT_EXIST, errors.ROOT_USER_NOT_EXIST,
+        errors.USER_ALREADY_EXIST, errors.USER_EMPTY, errors.USER_NOT_FOUND,
+    )
+}  # fmt: skip
+"""By the text of `Denied`, which is etcd's."""
 
 
 def status_of(error: Exception) -> GrpcError | None:
     """The status for a StoreError; None for any other exception."""
     if known := _STATUS.get(type(error)):
         return known()
+    if isinstance(error, ours.Denied) and str(error) in _DENIALS:
+        return _DENIALS[str(error)]()
     if isinstance(error, ours.StoreError):
         code = Code.INVALID_ARGUMENT if isinstance(error, ours.BadRequest) else Code.UNKNOWN
         return GrpcError(code, f'etcdserver: {error}')

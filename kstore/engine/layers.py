@@ -5,21 +5,28 @@ a flush freezes it, hands it to the backend as one atomic batch together with th
 and drops it once the batch is on disk. Reads look at active, frozen and backend, in this order. A crash loses the
 layers and nothing else: the log is replayed from the index that the backend's last batch carried.
 
-Keys of one table are unique and ordered bytewise. All calls come from the event loop's thread.
+Keys of one table are unique and ordered bytewise; `longkeys.py` holds those that no backend could.
+All calls come from the event loop's thread.
 """
 
 from __future__ import annotations
 
 import asyncio
+import heapq
 from bisect import bisect_left, insort
 from collections.abc import Iterator
 from enum import IntEnum
 from typing import Protocol
 
+from kstore.engine import longkeys
+from kstore.engine.longkeys import STORED_BYTES_MAX, LongKeys
+
 LAYER_RECORDS_MAX = 8_192
 """Changed records in memory that ask for a flush."""
 LAYER_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of changed records in memory that ask for a flush."""
+_START_BYTES = STORED_BYTES_MAX + 1
+"""How much of a scan's start a backend gets. None of its keys lies between that part and the whole."""
 
 
 class Table(IntEnum):
@@ -32,7 +39,7 @@ class Table(IntEnum):
     LOG = 2
     """Revision and sub-revision → the version written then."""
     META = 3
-    """The store's counters, by name."""
+    """The store's counters by name, and under prefixes: auth, alarms, and the long keys of all tables."""
     LEASED = 4
     """Lease id and key → nothing: which keys hang on which lease."""
     LEASES = 5
@@ -160,6 +167,10 @@ def merged(base: Records, layers: tuple[Layer, ...], table: int, start: bytes, e
             yield changed, new
 
 
+def _with_long(short: Records, long: LongKeys, table: Table, start: bytes, end: bytes | None) -> Records:
+    return heapq.merge(short, long.scan(table, start, end)) if long.keys else short
+
+
 class Engine:
     """The tables: two layers in memory over one backend."""
 
@@ -167,6 +178,7 @@ class Engine:
         self.backend = backend
         self._active = Layer()
         self._frozen = Layer()
+        self._long = LongKeys(backend.scan(Table.META, longkeys.PREFIX, longkeys.END))
         self.lock = asyncio.Lock()
         """Held while the tables are flushed, compacted or replaced."""
 
@@ -190,22 +202,28 @@ class Engine:
     def get(self, table: Table, key: bytes) -> bytes | None:
         if key in (values := self._active.values[table]) or key in (values := self._frozen.values[table]):
             return values[key]
-        return self.backend.get(table, key)
+        return self._long.get(table, key) if len(key) > STORED_BYTES_MAX else self.backend.get(table, key)
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
-        self._active.set(table, key, value)
+        if len(key) > STORED_BYTES_MAX:
+            self._active.set(Table.META, *self._long.set(table, key, value))
+        else:
+            self._active.set(table, key, value)
 
     def delete(self, table: Table, key: bytes) -> None:
-        self._active.set(table, key, None)
+        if len(key) > STORED_BYTES_MAX:
+            self._active.set(Table.META, *self._long.set(table, key, None))
+        else:
+            self._active.set(table, key, None)
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
         """Records with start <= key < end, ascending. Use it up before the next write or `await`."""
-        base = self.backend.scan(table, start, end)
-        return merged(base, (self._frozen, self._active), table, start, end)
+        base = self.backend.scan(table, start[:_START_BYTES], end)
+        return _with_long(merged(base, (self._frozen, self._active), table, start, end), self._long, table, start, end)
 
     def view(self) -> EngineView:
         """A fixed state, unmoved by later writes and flushes."""
-        return EngineView(self.backend.view(), (self._frozen.copy(), self._active.copy()))
+        return EngineView(self.backend.view(), (self._frozen.copy(), self._active.copy()), self._long.copy())
 
     async def flush(self, applied: int) -> None:
         """Make everything written so far durable, as the state after entry `applied`. The caller holds `lock`."""
@@ -230,7 +248,7 @@ class Engine:
     async def clear(self) -> None:
         """Forget everything, layers included. The caller holds `lock`."""
         await self.backend.clear()
-        self._active, self._frozen = Layer(), Layer()
+        self._active, self._frozen, self._long = Layer(), Layer(), LongKeys()
 
     def close(self) -> None:
         self.backend.close()
@@ -239,12 +257,14 @@ class Engine:
 class EngineView:
     """A snapshot of the engine's tables, which later writes and flushes do not change."""
 
-    def __init__(self, base: View, layers: tuple[Layer, ...]) -> None:
+    def __init__(self, base: View, layers: tuple[Layer, ...], long: LongKeys) -> None:
         self._base = base
         self._layers = layers
+        self._long = long
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
-        return merged(self._base.scan(table, start, end), self._layers, table, start, end)
+        base = self._base.scan(table, start[:_START_BYTES], end)
+        return _with_long(merged(base, self._layers, table, start, end), self._long, table, start, end)
 
     def close(self) -> None:
         self._base.close()

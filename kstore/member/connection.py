@@ -105,6 +105,9 @@ class Handler(Protocol):
     def hello(self, theirs: Hello) -> Hello:
         """Answer the other side's hello with ours. Raises ProtocolError if the two must not talk to each other."""
 
+    def peer_joined(self, connection: Connection) -> None:
+        """Called after a peer's hello, before its first frame."""
+
     def peer_frame(self, peer: int, frame: list[Any]) -> None:
         """Handle a peer's frame `[kind, body]`. Raises ProtocolError."""
 
@@ -139,6 +142,11 @@ class Connection(asyncio.Protocol):
         self.peer = 0
         """Member id of the other side; 0 for a client."""
         self.name = ''
+        self.certificate: dict[str, Any] | None = None
+        """The other side's verified certificate."""
+        self._secret: bytes | None = None
+        """What a peer's hello offered as proof, until `hold` takes it."""
+        self._held: list[bytes] = []
         self.watches = Watches(handler.hub, handler.store, self)
 
     # -- asyncio.Protocol ----------------------------------------------------------------------------------------
@@ -160,8 +168,11 @@ class Connection(asyncio.Protocol):
             if self.peer:
                 self._handler.peer_read()
         except ProtocolError as e:
-            log.warning('connection refused', client=self.name, peer=self.peer, err=str(e))
-            self.close()
+            self._refuse(str(e))
+
+    def _refuse(self, why: str) -> None:
+        log.warning('connection refused', client=self.name, peer=self.peer, err=why)
+        self.close()
 
     def pause_writing(self) -> None:
         """Start to watch the buffer's size, because the kernel did not take all of it."""
@@ -272,6 +283,30 @@ class Connection(asyncio.Protocol):
         self.peer = theirs.member if theirs.role is Role.PEER else 0
         self._receive = self._on_peer_frame if theirs.role is Role.PEER else self._on_request
         self.send(ours.encode())
+        if self.peer:
+            self._secret = theirs.proof
+            self._handler.peer_joined(self)
+        elif self._transport is not None:
+            self.certificate = self._transport.get_extra_info('peercert')
+
+    def hold(self) -> bytes | None:
+        """Keep a peer's frames back until `release`, and return its secret. None if that was done before."""
+        secret, self._secret = self._secret, None
+        if secret is not None:
+            self._receive = self._held.append
+            if self._transport is not None:
+                self._transport.pause_reading()
+        return secret
+
+    def release(self) -> None:
+        held, self._held, self._receive = self._held, [], self._on_peer_frame
+        if self._transport is not None:
+            self._transport.resume_reading()
+            try:
+                for payload in held:
+                    self._on_peer_frame(payload)
+            except ProtocolError as e:
+                self._refuse(str(e))
 
     def _on_peer_frame(self, payload: bytes) -> None:
         frame = unpack(payload)

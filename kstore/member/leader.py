@@ -5,15 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kstore.errors import BadRequest, NoSpace, StoreError
+from kstore.command import STAMPED, Action
+from kstore.errors import BadRequest, Corrupt, Denied, NoSpace, Outdated, StoreError
 from kstore.member.barrier import ReadBarrier
 from kstore.member.contention import Contention
-from kstore.member.space import Space
+from kstore.member.levels import Levels
+from kstore.member.space import Space, grows
 from kstore.member.tickets import Ticket, Tickets
 from kstore.raft.errors import LeadershipLost, LogFull
 from kstore.replication.node import Node
+from kstore.state.auth import USER_EMPTY
 from kstore.state.fsm import StoreFsm
 from kstore.wire import Op
+
+_OUTDATED = Outdated.code
 
 Service = Callable[[Ticket], None]
 """Finishes or retries a ticket, now or later. It may raise StoreError instead, which becomes the answer."""
@@ -30,10 +35,13 @@ class Leader:
         space: Space,
         tickets: Tickets,
         barrier: ReadBarrier,
+        levels: Levels,
         services: Mapping[int, Service],
     ) -> None:
         """`services` holds the handlers of all operations other than writes."""
         self._node = node
+        self._fsm = fsm
+        self._levels = levels
         self._space = space
         self._tickets = tickets
         self._contention = Contention(fsm, tickets, barrier, self._propose)
@@ -46,17 +54,35 @@ class Leader:
             self._tickets.fail(ticket, e)
 
     def write(self, ticket: Ticket) -> None:
-        """Check for space, queue a compare-and-swap behind others of its key, and propose. Raises NoSpace."""
+        """Check for space, queue a compare-and-swap behind others of its key, and propose. Raises StoreError."""
+        if self._fsm.level > 1:
+            self._admit(ticket)
         self._space.admit(ticket.body)
         if not self._contention.take(ticket):
             self._propose(ticket)
+
+    def _admit(self, ticket: Ticket) -> None:
+        """Refuse what an alarm that was raised by hand forbids, and what poses as a command of the leader itself."""
+        if self._fsm.auth.enabled and not ticket.body.startswith(STAMPED):
+            command = ticket.command
+            if command is not None and not command.client:
+                raise Denied(USER_EMPTY)
+        if kinds := {kind for _, kind in self._fsm.alarms}:
+            command = ticket.command
+            if 'CORRUPT' in kinds and command is not None and not command.retry and command.action <= Action.REVOKE:
+                raise Corrupt('the alarm CORRUPT was raised by hand: no writes until it is disarmed')
+            if grows(ticket.body):
+                raise NoSpace('the alarm NOSPACE was raised by hand: no puts until it is disarmed')
 
     def _propose(self, ticket: Ticket, after: Callable[[], None] | None = None) -> None:
         """Replicate the ticket's command. `after` is called when this attempt has ended."""
 
         def done(result: Any) -> None:
             if isinstance(result, bytes):
-                self._tickets.finish(ticket, result)
+                if result[0] == _OUTDATED:
+                    self._levels.outdated(ticket, result)
+                else:
+                    self._tickets.finish(ticket, result)
             elif isinstance(result, LogFull) and not ticket.may_be_applied:
                 self._tickets.fail(ticket, NoSpace(str(result)))
             else:

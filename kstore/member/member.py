@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, NoReturn
 
 import structlog
@@ -20,12 +21,15 @@ from kstore import __version__
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.errors import Corrupt, ProtocolError, Stopped
+from kstore.member.access import Access
 from kstore.member.admin import Admin
+from kstore.member.alarms import Alarms
 from kstore.member.backups import Backups
 from kstore.member.barrier import ReadBarrier
 from kstore.member.connection import Connection, Guests, Outbox
 from kstore.member.leader import Leader, Service
 from kstore.member.leasekeeper import LeaseKeeper
+from kstore.member.levels import Levels
 from kstore.member.requests import Requests
 from kstore.member.router import Router
 from kstore.member.space import Space
@@ -41,7 +45,7 @@ from kstore.replication.peers import Peers
 from kstore.replication.ports import NodeConfig
 from kstore.replication.trace import Tracer
 from kstore.state.fsm import StoreFsm
-from kstore.wire import Hello, Op, Peer, Role, cluster_id
+from kstore.wire import LEVEL, Hello, Op, Peer, Role, cluster_id
 
 log = structlog.get_logger('kstore.member')
 
@@ -70,6 +74,8 @@ class Member:
         self._newcomers: dict[int, tuple[str, int]] = {}
         """Peers that say that they have joined, until this member's own log confirms it."""
         self.peers = Peers(self._hello, {}, env)
+        self.access = Access(config, env, self.fsm, lambda: self.members)
+        self.peers.secret_for = self.access.secret_for
         self._members_changed()
         ticks = config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks
         raft = NodeConfig(config.id, config.data_dir, config.founders, *ticks)
@@ -82,23 +88,28 @@ class Member:
         barrier = self.barrier = ReadBarrier(node, clock, config.request_timeout_s, pending.set)
         self.space = Space(config.quota_mb << 20)
         self.leases = LeaseKeeper(self.fsm, node, tickets, barrier, env)
-        hasher = Hasher(self.store, tickets)
+        hasher = Hasher(self.fsm, tickets)
+        self.alarms = Alarms(config.id, self.fsm, tickets, barrier, own=self._own_alarms, router=lambda: self.router)
         services: dict[int, Service] = {
             Op.KEEPALIVE: self.leases.serve,
             Op.LEASE_TTL: self.leases.serve,
             Op.HASH: hasher.serve,
+            Op.ALARMS: self.alarms.serve,
             Op.ADMIN: Admin(node, tickets, barrier, lambda: self.members).serve,
         }
-        leader = Leader(node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, services=services)
+        levels = Levels(node, self.fsm, self.peers, tickets)
+        leader = Leader(
+            node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, levels=levels, services=services
+        )
         self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, clock=clock, pending=pending)
-        self.verifier = Verifier(self.store, node, self.router, config.hash_check_s, config.advice)
+        self.verifier = Verifier(self.fsm, node, self.router, config.hash_check_s, config.advice)
         self.flusher = Flusher(self.fsm, self.space, clock, config.flush_ms / 1000)
         self.backups = Backups(self.fsm)
         self.usage = Usage(self.store, clock)
         self._requests = Requests(
             store=self.store, hub=self.hub, router=self.router, barrier=barrier, verifier=self.verifier,
             hasher=hasher, backups=self.backups, usage=self.usage, flusher=self.flusher, status=self.status,
-            following=lambda: node.leader_id not in (0, config.id),
+            following=lambda: node.leader_id not in (0, config.id), access=self.access,
         )  # fmt: skip
 
         self.outbox = Outbox()
@@ -107,16 +118,22 @@ class Member:
         self._serving = True
         self.leader_changes = 0
         self._elections: deque[dict[str, Any]] = deque(maxlen=20)
+        self._listen()
+
+    def _listen(self) -> None:
+        """Subscribe to the events of the parts."""
         self.fsm.on_changes = self._changed
         self.fsm.on_restore = self._restored
         self.fsm.on_member = self._members_changed
-        self.peers.on_up = node.peer_found
+        self.fsm.auth.on_enabled = lambda: self.access.check_peers(self.connections)
+        self.peers.on_up = self.node.peer_found
         self.peers.on_down = self._peer_down
         self.node.patient = lambda: not self.hub.watches
         self.node.on_leader_change(self._leader_changed)
 
     async def run(self, tls: ClientTls = None) -> NoReturn:
         """Serve until cancelled. Raises an ExceptionGroup with `kcore.tasks.Died` when a part fails."""
+        self.access.tls = tls
         try:
             async with asyncio.TaskGroup() as group:
                 start_essential(group, 'raft', self.node.run())
@@ -174,6 +191,8 @@ class Member:
         joined = theirs.cluster == self._hello.cluster and is_address(theirs.address)
         if not joined or theirs.member in {0, self.config.id, *self.fsm.members()}:
             raise ProtocolError(f'there is no member {theirs.member}')
+        if self.fsm.auth.enabled:
+            raise ProtocolError(f'auth is enabled, and neither the log nor --peers names member {theirs.member} yet')
         if len(self._newcomers) >= NEWCOMERS_MAX:
             del self._newcomers[next(iter(self._newcomers))]
         self._newcomers[theirs.member] = split_address(theirs.address)
@@ -188,9 +207,16 @@ class Member:
     def hello(self, theirs: Hello) -> Hello:
         if theirs.cluster and theirs.cluster != self._hello.cluster:
             raise ProtocolError('this member belongs to another cluster')
+        if theirs.role is Role.PEER and theirs.level < self.fsm.level:
+            raise ProtocolError(f'member {theirs.member} runs a release that cannot read this store: upgrade it')
         if theirs.role is Role.PEER and theirs.member not in self.peers.addresses:
             self._admit(theirs)
-        return self._hello
+        if not theirs.member:
+            return self._hello
+        return replace(self._hello, level=LEVEL, proof=self.access.proof_for(theirs.member))
+
+    def peer_joined(self, connection: Connection) -> None:
+        self.access.check_peers([connection])
 
     def opened(self, connection: Connection) -> None:
         if len(self.connections) >= CONNECTIONS_MAX:
@@ -232,9 +258,6 @@ class Member:
             raise Stopped('this member is starting')
         node = self.node.status()
         backend = self.fsm.engine.backend
-        alarms = self.space.alarms
-        if node.log_full and not self.space.disk_full:
-            alarms = ['DISK_FULL', *alarms]
         return {
             'version': __version__,
             'cluster': self.config.cluster,
@@ -263,8 +286,14 @@ class Member:
             'db_bytes': backend.size_bytes,
             'db_used_bytes': backend.used_bytes,
             'quota_bytes': self.space.quota_bytes,
-            'alarms': alarms + (['CORRUPT'] if self.verifier.corrupt else []),
+            'alarms': list(dict.fromkeys(self._own_alarms() + sorted(kind for _, kind in self.fsm.alarms))),
+            'level': self.fsm.level,
+            'auth': self.fsm.auth.enabled,
         }
+
+    def _own_alarms(self) -> list[str]:
+        log_full = self.node.writer.disk_full and not self.space.disk_full
+        return ['DISK_FULL'] * log_full + self.space.alarms + ['CORRUPT'] * bool(self.verifier.corrupt)
 
     # -- events --------------------------------------------------------------------------------------------------
 
@@ -287,6 +316,7 @@ class Member:
 
     def _restored(self) -> None:
         self._members_changed()
+        self.access.check_peers(self.connections)
         published = self.hub.restart()
         for connection in self.connections:
             connection.watches.restart(published)

@@ -9,6 +9,7 @@ from typing import Any
 
 from kstore.command import COMMAND_BYTES_MAX, too_large
 from kstore.errors import BadRequest, StoreError
+from kstore.member.access import Access
 from kstore.member.backups import Backups
 from kstore.member.barrier import ReadBarrier
 from kstore.member.connection import Connection
@@ -28,6 +29,7 @@ class Requests:
     """The handlers, and the parts of the member that they use."""
 
     store: Store
+    access: Access
     hub: Hub
     router: Router
     barrier: ReadBarrier
@@ -44,6 +46,8 @@ class Requests:
         """Dispatch `[id, op, ...]`; each operation answers through `connection.answer`."""
         number, op, *arguments = request
         self.verifier.guard(op)
+        if op not in _UNCHECKED:
+            self.access.check(connection)
         handler = _HANDLERS.get(op)
         if handler is None:
             raise BadRequest(f'unknown operation {op!r}')
@@ -57,14 +61,16 @@ class Requests:
             raise BadRequest('a command and its guard must be bytes')
         if len(command) > COMMAND_BYTES_MAX:
             raise too_large(command)
-        self.router.submit(Op.WRITE, command, partial(connection.answer, number), guard)
+        self.router.submit(
+            Op.WRITE, self.access.stamped(connection, command), partial(connection.answer, number), guard
+        )
 
     def _range(self, connection: Connection, number: int, *raw: Any) -> None:
         query = txn.parse_range(raw)
 
         def ready(error: StoreError | None) -> None:
             if error is None:
-                connection.answer_when_writable(number, partial(self._read, query))
+                connection.answer_when_writable(number, partial(self._read, connection, query))
             else:
                 connection.answer(number, failure(error))
 
@@ -73,14 +79,15 @@ class Requests:
         else:
             self.barrier.read(ready)
 
-    def _read(self, query: RangeQuery) -> bytes:
+    def _read(self, connection: Connection, query: RangeQuery) -> bytes:
         try:
+            self.access.check(connection)  # after the barrier, because this member may not have known of auth
             return success(self.store.range(query).encode())
         except StoreError as e:
             return failure(e)
 
     def _lease_request(self, op: Op, connection: Connection, number: int, lease_id: Any) -> None:
-        txn.check_int(lease_id, 'lease')
+        txn.check_lease(lease_id)
         self.router.submit(op, lease_id, partial(connection.answer, number))
 
     def _keepalive(self, connection: Connection, number: int, lease_id: Any) -> None:
@@ -97,6 +104,10 @@ class Requests:
 
     def _after_read(self, connection: Connection, number: int, body: Callable[[], bytes]) -> None:
         def ready(error: StoreError | None) -> None:
+            try:
+                self.access.check(connection)
+            except StoreError as e:
+                error = e
             connection.answer(number, success(body()) if error is None else failure(error))
 
         self.barrier.read(ready)
@@ -115,6 +126,7 @@ class Requests:
                 if watch_id not in requested:
                     raise BadRequest('the watch was ended before it began')
                 requested.remove(watch_id)
+                self.access.check(connection)
                 result = success(pack(connection.watch(watch_id, scope, start)))
             except StoreError as e:
                 result = failure(e)
@@ -160,6 +172,8 @@ class Requests:
         connection.answer(number, success(pack(self.status())))
 
 
+_UNCHECKED = frozenset({Op.RANGE, Op.STATUS, Op.PROGRESS, Op.UNWATCH})
+"""A range is checked when it is read. A client needs the others to find the leader and to keep its connection."""
 _HANDLERS: dict[int, Callable[..., None]] = {
     Op.RANGE: Requests._range,
     Op.WRITE: Requests.write,

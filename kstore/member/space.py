@@ -9,6 +9,9 @@ because they are needed to free space. Each member checks its own tables, and th
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import Any
+
 import structlog
 
 from kstore.command import Action, Command
@@ -74,7 +77,7 @@ class Space:
 
     def admit(self, command: bytes) -> None:
         """Raise NoSpace for a command that needs room while there is none."""
-        if not self.full or not _grows(command):
+        if not self.full or not grows(command):
             return
         if self.disk_full:
             raise NoSpace('the disk is full: no puts until there is room; deletes and compaction work')
@@ -82,14 +85,18 @@ class Space:
         raise NoSpace(f'the state uses {used} MiB of its quota of {quota} MiB: delete keys; puts are refused meanwhile')
 
 
-def _grows(data: bytes) -> bool:
+def grows(data: bytes) -> bool:
     """Whether a command needs space. A retry never counts: it may have been applied, so a refusal could be false."""
     try:
         command = Command.decode(data)
         if command.retry:
             return False
         if command.action == Action.TXN:
-            return any(operation[0] == Do.PUT for branch in command.arguments[1:3] for operation in branch)
-    except (StoreError, TypeError, LookupError):
+            return _puts(command.arguments[1:3])
+    except (StoreError, TypeError, LookupError, RecursionError):
         return False  # the state machine reports malformed commands
     return command.action in (Action.PUT, Action.GRANT)
+
+
+def _puts(branches: Sequence[Any]) -> bool:
+    return any(op[0] == Do.PUT or (op[0] == Do.TXN and _puts(op[2:4])) for branch in branches for op in branch)

@@ -1,6 +1,6 @@
 """Detects members whose contents differ: each follower periodically compares a checksum with the leader's.
 
-Both sides hash all key-values at one revision from their tables, in slices. That finds what checksums cannot: a
+Both sides hash all key-values at one revision, in slices, and the accounts. That finds what checksums cannot: a
 diverged state machine, and damage from before the tables had checksums. A follower that differs cannot know which side
 is wrong, so it stops serving clients and logs why. The operator then compares all members and replaces the odd one.
 
@@ -22,6 +22,8 @@ from kstore.member.tickets import Respond, Ticket, Tickets
 from kstore.mvcc import select
 from kstore.mvcc.store import Store
 from kstore.replication.node import Node
+from kstore.state.auth import Auth
+from kstore.state.fsm import StoreFsm
 from kstore.wire import Op, failure, pack, split_result, success
 
 log = structlog.get_logger('kstore.verify')
@@ -47,28 +49,39 @@ async def content_hash(store: Store, revision: int) -> int:
         await asyncio.sleep(0)
 
 
+async def _dated_hash(store: Store, auth: Auth, revision: int) -> list[int]:
+    """`[revision, hash]`, followed by what dates the accounts, unless they are still those of a new store."""
+    found = [revision, auth.checksum(await content_hash(store, revision))]
+    accounts = auth.accounts
+    return found if accounts.revision == 1 else [*found, accounts.revision, accounts.enabled, bool(accounts.secret)]
+
+
 class Hasher:
     """Computes checksums for operators and, at the leader, for followers."""
 
-    def __init__(self, store: Store, tickets: Tickets) -> None:
-        self._store = store
+    def __init__(self, fsm: StoreFsm, tickets: Tickets) -> None:
+        self._store, self._auth = fsm.store, fsm.auth
         self._tickets = tickets
         self._running = 0
 
-    def compute(self, revision: int, respond: Respond) -> None:
-        """Answer with `[revision, hash]`; revision 0 means now. Raises Overloaded."""
+    def compute(self, revision: int, respond: Respond, *, dated: bool = False) -> None:
+        """Answer with `[revision, hash]`; revision 0 means now. Raises Overloaded.
+
+        The hash covers the present accounts. `dated` appends which those are, if there ever were any.
+        """
         if self._running >= HASHES_MAX:
             raise Overloaded(f'more than {HASHES_MAX} hashes are under way')
         self._running += 1
-        start_detached('hash', self._answer(revision or self._store.revision, respond))
+        start_detached('hash', self._answer(revision or self._store.revision, respond, dated))
 
     def serve(self, ticket: Ticket) -> None:
         """Answer a follower's request for the checksum at a revision. Raises Overloaded."""
-        self.compute(ticket.body, lambda result: self._tickets.finish(ticket, result))
+        self.compute(ticket.body, lambda result: self._tickets.finish(ticket, result), dated=True)
 
-    async def _answer(self, revision: int, respond: Respond) -> None:
+    async def _answer(self, revision: int, respond: Respond, dated: bool) -> None:
         try:
-            respond(success(pack([revision, await content_hash(self._store, revision)])))
+            found = await _dated_hash(self._store, self._auth, revision)
+            respond(success(pack(found if dated else found[:2])))
         except StoreError as e:
             respond(failure(e))
         finally:
@@ -78,9 +91,9 @@ class Hasher:
 class Verifier:
     """Compares a follower's checksum with the leader's."""
 
-    def __init__(self, store: Store, node: Node, router: Router, interval_s: float, advice: str) -> None:
+    def __init__(self, fsm: StoreFsm, node: Node, router: Router, interval_s: float, advice: str) -> None:
         """An `interval_s` of 0 turns comparisons off. `advice` says how to repair this member."""
-        self._store = store
+        self._store, self._auth = fsm.store, fsm.auth
         self._node = node
         self._router = router
         self._interval_s = interval_s
@@ -106,7 +119,7 @@ class Verifier:
     async def check(self) -> None:
         """Compare checksums with the leader once. Raises StoreError when that is not possible now."""
         revision = self._store.revision
-        mine = await content_hash(self._store, revision)
+        _, mine, *accounts = await _dated_hash(self._store, self._auth, revision)
         answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
         def respond(result: bytes) -> None:
@@ -118,7 +131,9 @@ class Verifier:
         code, body = split_result(await answer)
         if code:
             raise StoreError(str(body[0]))
-        if body == [revision, mine]:
+        if body[2:] != accounts:
+            raise StoreError('the accounts changed meanwhile')
+        if body[:2] == [revision, mine]:
             self.checks += 1
             return
         self.corrupt = (

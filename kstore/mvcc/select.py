@@ -43,6 +43,11 @@ def is_special(query: RangeQuery) -> bool:
     )
 
 
+def check_sort(query: RangeQuery) -> None:
+    if query.sort_target not in _SORT or not 0 <= query.sort_order <= SortOrder.DESCEND:
+        raise BadRequest('invalid sort option')
+
+
 def apply(query: RangeQuery, found: Iterable[tuple[bytes, bytes]]) -> tuple[int, list[bytes]]:
     """Number of rows before the filters, and the references of those kept, sorted.
 
@@ -50,8 +55,7 @@ def apply(query: RangeQuery, found: Iterable[tuple[bytes, bytes]]) -> tuple[int,
     Raises: BadRequest for an unknown target or order.
     """
     target, order = query.sort_target, query.sort_order
-    if target not in _SORT or order not in (SortOrder.NONE, SortOrder.ASCEND, SortOrder.DESCEND):
-        raise BadRequest('invalid sort option')
+    check_sort(query)
     total, rows = 0, []
     for reference, packed in found:
         total += 1

@@ -20,10 +20,10 @@ from typing import NamedTuple
 
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Compacted, FutureRevision, Stopped
-from kstore.model import NO_END, RangeFlag, RangeQuery
+from kstore.model import NO_END, KeyValue, RangeFlag, RangeQuery
 from kstore.mvcc import select
-from kstore.mvcc.lease import LeaseBook
-from kstore.wire import pack
+from kstore.mvcc.lease import Lease, LeaseBook
+from kstore.wire import pack, unpack
 
 RANGE_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of key-values in one answer; a longer one is cut there, and the client fetches on at the same revision."""
@@ -34,9 +34,10 @@ PAGES_REMEMBERED = 1_000
 COMPACT_STEP_RECORDS = 512
 """Log records looked at in one slice of a compaction."""
 
-_PLACE = Struct('>QQIQQ')
+_PLACE = Struct('>QQIQq')
 _LOG_KEY = Struct('>QI')
 _U64 = Struct('>Q')
+_LEASE = Struct('>q')
 _COUNT_ONLY, _KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `&` on a flag takes a microsecond
 _KEYS, _DEAD, _LOG = Table.KEYS, Table.DEAD, Table.LOG  # for puts and gets: each look-up in the enum takes 0.1 µs
 _NOWHERE = bytes(12)
@@ -90,6 +91,11 @@ def pack_array(items: list[bytes]) -> bytes:
     return head + b''.join(items)
 
 
+def version_of(log_key: bytes, record: bytes) -> tuple[int, KeyValue]:
+    """The sub-revision and the key-value of a row of `Table.LOG`."""
+    return _LOG_KEY.unpack(log_key)[1], KeyValue(*unpack(record[_HEAD:]))
+
+
 class Store:
     """The versions of all keys. Writes belong to a transaction, see `kstore.mvcc.txn`."""
 
@@ -110,10 +116,10 @@ class Store:
         self._swept_for = self._swept
         self.leases = LeaseBook()
         for raw, ttl in self.engine.scan(Table.LEASES):
-            lease_id = int.from_bytes(raw, 'big')
+            (lease_id,) = _LEASE.unpack(raw)
             self.leases.grant(lease_id, int.from_bytes(ttl[:8], 'big'), int.from_bytes(ttl[8:], 'big'))
         for raw, _ in self.engine.scan(Table.LEASED):
-            self.leases.attach(raw[8:], int.from_bytes(raw[:8], 'big'))
+            self.leases.attach(raw[8:], _LEASE.unpack_from(raw)[0])
         self.whole = True
         """False while a snapshot replaces the tables, whose contents are inconsistent until then."""
 
@@ -261,9 +267,11 @@ class Store:
         return record
 
     def previous(self, change: Change) -> bytes | None:
-        """The packed version before `change`; None at creation and when it is compacted."""
+        """The packed version before the revision of `change`; None at creation and when it is compacted."""
         log_key = change.record[:12]
         record = None if log_key == _NOWHERE else self.engine.get(Table.LOG, log_key)
+        if record is not None and not change.record[12] and log_key[:8] == _U64.pack(change.revision):
+            record = self.engine.get(Table.LOG, record[:12])  # one transaction put the key and then deleted it
         return record[_HEAD:] if record is not None and record[12] else None
 
     def history(self, start: int, end: int) -> Iterator[Change]:
@@ -289,7 +297,7 @@ class Store:
             if old_lease and old_lease != lease:
                 self._detach(key, old_lease)
         if lease and self.leases.attach(key, lease):
-            engine.put(Table.LEASED, lease.to_bytes(8, 'big') + key, b'')
+            engine.put(Table.LEASED, _LEASE.pack(lease) + key, b'')
         record = before + b'\x01' + pack((key, value, create, revision, version, lease))
         place = _PLACE.pack(create, revision, sub, version, lease)
         engine.put(_KEYS, key, place)
@@ -314,7 +322,25 @@ class Store:
 
     def _detach(self, key: bytes, lease: int) -> None:
         self.leases.detach(key, lease)
-        self.engine.delete(Table.LEASED, lease.to_bytes(8, 'big') + key)
+        self.engine.delete(Table.LEASED, _LEASE.pack(lease) + key)
+
+    def adopt(self, kv: KeyValue, sub: int) -> None:
+        """Write a version of another store, whose earlier ones may be compacted. Version 0 is a deletion."""
+        change = self.put(kv.key, b'', kv.lease, kv.mod_revision, sub)
+        place = _PLACE.pack(kv.create_revision, kv.mod_revision, sub, kv.version, kv.lease)
+        self.engine.put(_LOG, place[8:20], change.record[:12] + bytes([kv.version > 0]) + pack(kv))
+        if kv.version:
+            self.engine.put(_KEYS, kv.key, place)
+        else:
+            self.engine.delete(_KEYS, kv.key)
+            self.engine.put(_DEAD, kv.key, place)
+
+    def save_lease(self, lease: Lease) -> None:
+        self.engine.put(Table.LEASES, _LEASE.pack(lease.id), _U64.pack(lease.ttl_s) + _U64.pack(lease.remaining_s))
+
+    def drop_lease(self, lease_id: int) -> None:
+        self.leases.revoke(lease_id)
+        self.engine.delete(Table.LEASES, _LEASE.pack(lease_id))
 
     # -- compaction ----------------------------------------------------------------------------------------------
 

@@ -2,26 +2,34 @@
 
 Whatever can fail is checked before anything is written; a transaction is applied whole or not at all. Operations run in
 order, reads see the writes before them, and all writes of a transaction share one revision (their order is the
-sub-revision). Source: etcd server/etcdserver/txn; differs: no nesting.
+sub-revision). The compares of nested transactions see the state before any write.
+
+The parsers take the store's `level` (see `kstore.wire.LEVEL`). At level 1 they raise Outdated for what 0.2.0 refuses.
+Source: etcd 3.5, server/etcdserver/apply.go and api/v3rpc/key.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from kstore.engine.layers import Table
-from kstore.errors import BadRequest, KeyNotFound, LeaseNotFound, TooLarge
+from kstore.errors import BadRequest, KeyNotFound, LeaseNotFound, Outdated, TooLarge
 from kstore.model import NO_END, Do, PutFlag, RangeQuery, Relation, Target
+from kstore.mvcc import select
+from kstore.mvcc.ranges import Ranges
 from kstore.mvcc.store import Change, Place, Store, pack_array
-from kstore.wire import pack, unpack
+from kstore.wire import LEVEL, pack, unpack
 
 TXN_OPS_MAX = 128
-"""The most compares of a transaction, and the most operations in one of its branches."""
-KEY_BYTES_MAX = 480
-"""Longest key (the engine's own limit is 511, and lease records prefix the key)."""
-VALUE_BYTES_MAX = 1536 * 1024
+"""The most compares of a transaction, and the most operations in one of its branches.
+
+A nested transaction may have as many as the longest list of the enclosing one leaves over.
+"""
+KEY_BYTES_MAX = VALUE_BYTES_MAX = 1536 * 1024
+SHORT_KEY_BYTES_MAX = 480
+"""The longest key at level 1."""
 INT_MAX = (1 << 63) - 1
 _NIL = b'\xc0'
 _SWAP = (Target.MOD, Relation.EQUAL, Do.PUT, Do.RANGE)
@@ -50,15 +58,36 @@ class Compare(NamedTuple):
     operand: int | bytes
 
 
-Operation = Put | Delete | RangeQuery
+@dataclass(slots=True)
+class Txn:
+    compares: list[Compare]
+    success: list[Operation]
+    failure: list[Operation]
 
 
-def check_key(key: object, name: str = 'key') -> bytes:
-    """Validate a key, and return it. Raises BadRequest, TooLarge."""
+@dataclass(slots=True)
+class Branch:
+    """A transaction whose compares have been evaluated."""
+
+    succeeded: bool
+    steps: list[Step]
+
+
+Operation = Put | Delete | RangeQuery | Txn
+Step = Put | Delete | RangeQuery | Branch
+
+
+def check_level(level: int, what: str) -> None:
+    if level < LEVEL:
+        raise Outdated(f'the store did not accept {what} yet: send the request again')
+
+
+def check_key(key: object, level: int = LEVEL) -> bytes:
+    """Validate a key, and return it. Raises BadRequest, Outdated."""
     if type(key) is not bytes or not key:
-        raise BadRequest(f'{name} is not provided')
-    if len(key) > KEY_BYTES_MAX:
-        raise TooLarge(f'{name} of {len(key)} bytes is over the limit of {KEY_BYTES_MAX}')
+        raise BadRequest('key is not provided')
+    if len(key) > SHORT_KEY_BYTES_MAX:
+        check_level(level, f'keys over {SHORT_KEY_BYTES_MAX} bytes')
     return key
 
 
@@ -75,13 +104,26 @@ def check_int(value: object, name: str) -> int:
     return value
 
 
-def parse_put(key: object, value: object = b'', lease: object = 0, flags: object = 0) -> Put:
-    """Validate the arguments of a put. Raises BadRequest, TooLarge."""
+def check_lease(value: object, *, level: int = LEVEL) -> int:
+    """Validate a lease id, and return it. Raises BadRequest, Outdated."""
+    if type(value) is not int or not 0 <= value <= INT_MAX:
+        if type(value) is not int or value > 0:
+            raise BadRequest('lease must be an integer from -2^63 to 2^63-1')
+        check_level(level, 'negative lease ids')
+    return value
+
+
+def parse_put(key: object, value: object = b'', lease: object = 0, flags: object = 0, *, level: int = LEVEL) -> Put:
+    """Validate the arguments of a put. Raises BadRequest, TooLarge, Outdated."""
     if type(value) is not bytes:
         raise BadRequest('value must be bytes')
     if len(value) > VALUE_BYTES_MAX:
         raise TooLarge(f'value of {len(value)} bytes is over the limit of {VALUE_BYTES_MAX}')
-    put = Put(check_key(key), value, check_int(lease, 'lease'), check_int(flags, 'flags'))
+    if type(key) is not bytes or not 0 < len(key) <= SHORT_KEY_BYTES_MAX:
+        if type(key) is bytes and len(key) > KEY_BYTES_MAX:
+            raise TooLarge(f'key of {len(key)} bytes is over the limit of {KEY_BYTES_MAX}')
+        key = check_key(key, level)
+    put = Put(key, value, check_lease(lease, level=level), check_int(flags, 'flags'))
     if put.flags:
         if put.flags & PutFlag.IGNORE_VALUE and value:
             raise BadRequest('value is provided')
@@ -90,65 +132,93 @@ def parse_put(key: object, value: object = b'', lease: object = 0, flags: object
     return put
 
 
-def parse_delete(key: object, end: object = None, flags: object = 0) -> Delete:
-    return Delete(check_key(key), check_end(end), check_int(flags, 'flags'))
+def parse_delete(key: object, end: object = None, flags: object = 0, *, level: int = LEVEL) -> Delete:
+    return Delete(check_key(key, level), check_end(end), check_int(flags, 'flags'))
 
 
-def parse_range(raw: Sequence[Any]) -> RangeQuery:
+def parse_range(raw: Sequence[Any], level: int = LEVEL) -> RangeQuery:
     """Parse a range query, whose trailing fields may be left out. Raises BadRequest."""
     if not 1 <= len(raw) <= len(RangeQuery._fields):
         raise BadRequest('malformed range')
     for name, value in zip(RangeQuery._fields[2:], raw[2:], strict=False):
         if type(value) is not int:
             raise BadRequest(f'{name} must be an integer')
-    check_key(raw[0])
+    check_key(raw[0], level)
     check_end(raw[1] if len(raw) > 1 else None)
     return RangeQuery(*raw)
 
 
-def parse_operations(raw: object) -> list[Operation]:
-    """Parse one branch of a transaction. Raises BadRequest, TooLarge."""
-    if not isinstance(raw, list):
-        raise BadRequest('operations must be a list')
-    if len(raw) > TXN_OPS_MAX:
-        raise TooLarge(f'too many operations in txn request: {len(raw)}, the limit is {TXN_OPS_MAX}')
+def parse(compares: object, success: object, failure: object, *, level: int = LEVEL) -> Txn:
+    """Parse a whole transaction. Raises BadRequest, TooLarge, Outdated."""
+    found = _parse(compares, success, failure, level, TXN_OPS_MAX)
+    for branch in (found.success, found.failure):
+        if len(branch) > 1 or (branch and type(branch[0]) is Txn):
+            _written(branch, level)
+    return found
+
+
+def _parse(compares: object, success: object, failure: object, level: int, most: int) -> Txn:
+    if type(compares) is not list or type(success) is not list or type(failure) is not list:
+        raise BadRequest('compares and operations must be lists')
+    count = max(len(compares), len(success), len(failure))
+    if count > most:
+        raise TooLarge(f'too many operations in txn request: {count}, the limit is {most}')
+    left = most - count
+    return Txn(_compares(compares, level), _operations(success, level, left), _operations(failure, level, left))
+
+
+def _operations(raw: list[Any], level: int, left: int) -> list[Operation]:
     operations: list[Operation] = []
     for item in raw:
         if not isinstance(item, list) or not 2 <= len(item) <= 12:
             raise BadRequest('malformed operation')
         if item[0] == Do.PUT and len(item) <= 5:
-            operations.append(parse_put(*item[1:]))
+            operations.append(parse_put(*item[1:], level=level))
         elif item[0] == Do.DELETE and len(item) <= 4:
-            operations.append(parse_delete(*item[1:]))
+            operations.append(parse_delete(*item[1:], level=level))
         elif item[0] == Do.RANGE:
-            operations.append(parse_range(item[1:]))
+            operations.append(parse_range(item[1:], level))
+        elif item[0] == Do.TXN and len(item) == 4:
+            check_level(level, 'nested transactions')
+            operations.append(_parse(item[1], item[2], item[3], level, left))
         else:
             raise BadRequest('unknown operation')
-    _check_duplicates(operations)
     return operations
 
 
-def _check_duplicates(operations: Sequence[Operation]) -> None:
-    """A key is put at most once, and not both put and deleted."""
-    if len(operations) < 2:
-        return
-    puts = [op.key for op in operations if isinstance(op, Put)]
-    known = set(puts)
-    if len(known) < len(puts):
-        raise BadRequest('duplicate key given in txn request')
-    for op in operations:
-        if not isinstance(op, Delete):
-            continue
-        if op.key in known if op.end is None else any(op.key <= k and (op.end == NO_END or k < op.end) for k in known):
+def _written(operations: Sequence[Operation], level: int) -> tuple[set[bytes], Ranges]:
+    """The keys that a branch may put and delete. Raises BadRequest if it may put a key twice, or also delete it.
+
+    Like etcd, this overlooks deletes that have no upper bound, and those in a later nested transaction.
+    """
+    puts: set[bytes] = set()
+    deletes = Ranges()
+
+    def put(key: bytes) -> None:
+        if key in puts or deletes.covers(key):
             raise BadRequest('duplicate key given in txn request')
+        puts.add(key)
+
+    for op in operations:
+        if type(op) is Delete and op.end != NO_END:
+            deletes.add(op.key, op.end)
+    for op in operations:
+        if type(op) is Txn:
+            then, otherwise = _written(op.success, level), _written(op.failure, level)
+            for key in then[0] | otherwise[0]:
+                put(key)
+            deletes.update(then[1])
+            deletes.update(otherwise[1])
+    for op in operations:
+        if type(op) is Put:
+            put(op.key)
+    for op in operations if puts and level < LEVEL else ():
+        if type(op) is Delete and op.end == NO_END and op.key <= max(puts):
+            check_level(level, 'a put and a delete of one key')
+    return puts, deletes
 
 
-def parse_compares(raw: object) -> list[Compare]:
-    """Parse the compares of a transaction. Raises BadRequest, TooLarge."""
-    if not isinstance(raw, list):
-        raise BadRequest('compares must be a list')
-    if len(raw) > TXN_OPS_MAX:
-        raise TooLarge(f'too many operations in txn request: {len(raw)} compares, the limit is {TXN_OPS_MAX}')
+def _compares(raw: list[Any], level: int) -> list[Compare]:
     compares = []
     for item in raw:
         if not isinstance(item, list) or len(item) != 5:
@@ -158,7 +228,7 @@ def parse_compares(raw: object) -> list[Compare]:
             raise BadRequest('unknown compare target or relation')
         if type(operand) is not (bytes if target == Target.VALUE else int):
             raise BadRequest('compare operand has the wrong type')
-        compares.append(Compare(check_key(key), check_end(end), target, relation, operand))
+        compares.append(Compare(check_key(key, level), check_end(end), target, relation, operand))
     return compares
 
 
@@ -203,39 +273,90 @@ def value_of(store: Store, key: bytes) -> bytes:
     return b'' if kv is None else unpack(kv)[1]
 
 
-def check_operations(store: Store, operations: Sequence[Operation]) -> None:
-    """Check everything that could refuse an operation, before any is carried out.
+def execute(store: Store, transaction: Txn, changes: list[Change]) -> bytes:
+    """Apply a transaction, and return its packed result. Raises what `check_steps` raises."""
+    branch = choose(store, transaction)
+    check_steps(store, branch.steps)
+    results = run(store, branch.steps, changes)
+    return b'\x93' + pack(store.revision) + pack(branch.succeeded) + pack_array(results)
 
-    Raises LeaseNotFound, KeyNotFound, Compacted, FutureRevision.
+
+def choose(store: Store, transaction: Txn) -> Branch:
+    """Evaluate the compares of a transaction, and of those that are nested in its chosen branch."""
+    succeeded = all(holds(store, compare) for compare in transaction.compares)
+    operations = transaction.success if succeeded else transaction.failure
+    return Branch(succeeded, [choose(store, op) if isinstance(op, Txn) else op for op in operations])
+
+
+def check_steps(store: Store, steps: Sequence[Step]) -> None:
+    """Check everything that could refuse a step, before any is carried out, and in etcd's order.
+
+    Raises KeyNotFound, LeaseNotFound, Compacted, FutureRevision, BadRequest.
     """
-    for op in operations:
-        if isinstance(op, Put):
-            if op.lease and op.lease not in store.leases:
-                raise LeaseNotFound(f'lease {op.lease} not found')
-            needs_key = op.flags and op.flags & (PutFlag.IGNORE_VALUE | PutFlag.IGNORE_LEASE)
-            if needs_key and store.engine.get(Table.KEYS, op.key) is None:
-                raise KeyNotFound('key not found')
-        elif isinstance(op, RangeQuery):
-            store.check_revision(op.revision)
+    reads = []
+    for op in _leaves(steps):
+        if type(op) is Put and (op.flags or op.lease):
+            _check_key_exists(store, op)
+            _check_lease_exists(store, op)
+        elif type(op) is RangeQuery:
+            reads.append(op)
+    for query in reads:
+        store.check_revision(query.revision)
+        select.check_sort(query)
 
 
-def run(store: Store, operations: Sequence[Operation], changes: list[Change]) -> list[bytes]:
-    """Do checked operations at the next revision; one packed result each. The revision moves iff something changed."""
-    revision, first = store.revision + 1, len(changes)
+def check_put(store: Store, op: Put) -> None:
+    """Check a put outside a transaction, for which etcd looks at the lease first. Raises LeaseNotFound, KeyNotFound."""
+    _check_lease_exists(store, op)
+    _check_key_exists(store, op)
+
+
+def _check_lease_exists(store: Store, op: Put) -> None:
+    if op.lease and op.lease not in store.leases:
+        raise LeaseNotFound(f'lease {op.lease} not found')
+
+
+def _check_key_exists(store: Store, op: Put) -> None:
+    needs_key = op.flags and op.flags & (PutFlag.IGNORE_VALUE | PutFlag.IGNORE_LEASE)
+    if needs_key and store.engine.get(Table.KEYS, op.key) is None:
+        raise KeyNotFound('key not found')
+
+
+def _leaves(steps: Sequence[Step]) -> Iterator[Step]:
+    for step in steps:
+        if isinstance(step, Branch):
+            yield from _leaves(step.steps)
+        else:
+            yield step
+
+
+def run(store: Store, steps: Sequence[Step], changes: list[Change]) -> list[bytes]:
+    """Do checked steps at the next revision; one packed result each. The revision moves iff something changed."""
+    first = len(changes)
+    results = _run(store, steps, store.revision + 1, changes, first)
+    if len(changes) > first:
+        store.revision += 1
+    return results
+
+
+def _run(store: Store, steps: Sequence[Step], revision: int, changes: list[Change], first: int) -> list[bytes]:
     results = []
-    for op in operations:
+    for op in steps:
         if isinstance(op, Put):
             results.append(_put(store, op, revision, changes, first))
         elif isinstance(op, Delete):
             results.append(_delete(store, op, revision, changes, first))
+        elif isinstance(op, Branch):
+            inner = pack_array(_run(store, op.steps, revision, changes, first))
+            results.append(b'\x93' + pack(store.revision + (len(changes) > first)) + pack(op.succeeded) + inner)
+        elif len(changes) > first:
+            results.append(store.range(op, written=True)._replace(revision=revision).encode())
         else:
-            results.append(store.range(op, written=len(changes) > first).encode())
-    if len(changes) > first:
-        store.revision = revision
+            results.append(store.range(op).encode())
     return results
 
 
-def swap(store: Store, compares: Any, success: Any, failure: Any) -> Change | None:
+def swap(store: Store, compares: Any, success: Any, failure: Any, level: int = LEVEL) -> Change | None:
     """Apply a winning compare-and-swap of one key, which is nearly every write of an API server.
 
     Returns None and changes nothing for any other transaction. Raises what parsing the transaction would raise.
@@ -244,7 +365,7 @@ def swap(store: Store, compares: Any, success: Any, failure: Any) -> Change | No
         case [[key, None, target, relation, mod]], [[then, put_key, value, lease]], [[otherwise, read_key]] if (
             (target, relation, then, otherwise) == _SWAP and key == put_key == read_key and type(mod) is int
         ):
-            parse_put(check_key(key), value, lease)
+            parse_put(check_key(key, level), value, lease, level=level)
             if store.mod_revision(key) == mod and (not lease or lease in store.leases):
                 store.revision += 1
                 return store.put(key, value, lease, store.revision, 0)
@@ -276,4 +397,4 @@ def _delete(store: Store, op: Delete, revision: int, changes: list[Change], firs
         if change is not None:
             changes.append(change)
             deleted += 1
-    return b'\x93' + pack(revision if deleted else store.revision) + pack(deleted) + pack_array(previous)
+    return b'\x93' + pack(store.revision + (len(changes) > first)) + pack(deleted) + pack_array(previous)

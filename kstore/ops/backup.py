@@ -23,7 +23,7 @@ from kstore.errors import BadRequest, Corrupt, ProtocolError
 from kstore.raft import confchange
 from kstore.raft.messages import NO_ONE, ConfState, HardState, SnapshotMeta
 from kstore.replication.wal import Wal
-from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSION, StoreFsm, load_snapshot
+from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSIONS, StoreFsm, load_snapshot
 
 READ_BYTES = 1024 * 1024
 RESTORED_TERM = 1
@@ -81,7 +81,7 @@ def _summarize(path: Path, data: bytes) -> Summary:
         for payload in reader.feed(data[at : at + READ_BYTES]):
             value = wire.unpack(payload)
             if index < 0:
-                if not isinstance(value, list) or value[:2] != [SNAPSHOT_MAGIC, SNAPSHOT_VERSION]:
+                if not isinstance(value, list) or value[0] != SNAPSHOT_MAGIC or value[1] not in SNAPSHOT_VERSIONS:
                     raise Corrupt(f'{path} is no backup of this version')
                 index = value[2]
             elif complete:
@@ -92,7 +92,7 @@ def _summarize(path: Path, data: bytes) -> Summary:
                 counts[Table(value[0])] += len(value[1]) // 2
                 if value[0] == Table.META:
                     records = dict(zip(value[1][::2], value[1][1::2], strict=True))
-                    revision = int.from_bytes(records.get(b'revision', b''), 'big')
+                    revision = int.from_bytes(records.get(b'revision', b''), 'big') or revision
             crc = zlib.crc32(wire.frame(payload), crc)
     if not complete or reader.pending:
         raise Corrupt(f'{path} is cut short or damaged: its checksum does not match')

@@ -19,7 +19,7 @@ from kcore.network.tls import BadCertificate, ClientTls, lost, trouble
 from kcore.tasks import start_essential
 from kstore.errors import ProtocolError
 from kstore.raft.messages import Message
-from kstore.wire import HELLO_BYTES_MAX, FrameReader, Hello, Peer, Role, frame, pack
+from kstore.wire import HELLO_BYTES_MAX, LEVEL, FrameReader, Hello, Peer, Role, frame, pack
 
 log = structlog.get_logger('kstore.peers')
 
@@ -49,6 +49,7 @@ class PeerLink(asyncio.Protocol):
         self._scheduled = False
         self._gathered_bytes = 0
         self.sent_bytes = 0
+        self.theirs: Hello | None = None
         self.ready: asyncio.Future[None] = self._loop.create_future()
         """Done once the peer has sent a valid hello."""
         self.lost: asyncio.Future[None] = self._loop.create_future()
@@ -68,6 +69,7 @@ class PeerLink(asyncio.Protocol):
                     raise ProtocolError('the peer belongs to another cluster')
                 if theirs.member != self._member:
                     raise ProtocolError(f'the peer calls itself member {theirs.member}, not {self._member}')
+                self.theirs = theirs
                 if not self.ready.done():
                     self.ready.set_result(None)
         except ProtocolError as e:
@@ -145,9 +147,13 @@ class Peers:
     """All links of a member: the `Transport` of `kstore.replication.node`, and the way of forwarded requests."""
 
     def __init__(self, hello: Hello, addresses: Mapping[int, tuple[str, int]], env: Env) -> None:
-        self._hello = Hello(Role.PEER, hello.cluster, hello.member)
+        self._hello = Hello(Role.PEER, hello.cluster, hello.member, level=LEVEL)
         self.addresses = dict(addresses)
         """The addresses of the other members; see `update`."""
+        self.levels: dict[int, int] = {}
+        """The level that each peer has shown last."""
+        self.secret_for: Callable[[int], bytes] = lambda peer: b''
+        """What proves to a peer that this member has dialled."""
         self._env = env
         self._links: dict[int, PeerLink] = {}
         self._sent_bytes: dict[int, int] = {}
@@ -197,6 +203,7 @@ class Peers:
     def update(self, addresses: Mapping[int, tuple[str, int]]) -> None:
         """Replace the set of peers: dial new ones, and close the links to those that are gone."""
         if addresses != self.addresses:
+            self.levels = {m: level for m, level in self.levels.items() if addresses.get(m) == self.addresses.get(m)}
             self.addresses = dict(addresses)
             self._changed.set()
 
@@ -216,6 +223,9 @@ class Peers:
                 await self._changed.wait()
         raise AssertionError('the group never ends by itself')
 
+    def _link(self, peer: int) -> PeerLink:
+        return PeerLink(replace(self._hello, proof=self.secret_for(peer)), peer)
+
     async def _keep(self, peer: int, address: tuple[str, int], tls: ClientTls) -> NoReturn:
         """Keep the link to one peer up until cancelled."""
         backoff = Backoff(0.02, REDIAL_S_MAX, self._env.rng)
@@ -225,12 +235,12 @@ class Peers:
             link: PeerLink | None = None
             try:
                 async with asyncio.timeout(DIAL_TIMEOUT_S):
-                    _, protocol = await self._env.net.connect(
-                        lambda: PeerLink(self._hello, peer), host, port, tls=tls and tls()
-                    )
+                    _, protocol = await self._env.net.connect(lambda: self._link(peer), host, port, tls=tls and tls())
                     link = cast(PeerLink, protocol)
                     await link.ready
                 self._links[peer] = link
+                if link.theirs is not None:
+                    self.levels[peer] = link.theirs.level
                 if link.up:
                     logged = ''
                     backoff.reset()

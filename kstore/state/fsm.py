@@ -16,28 +16,38 @@ from typing import Any
 from kstore import wire
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
-from kstore.errors import BadRequest, Corrupt, LeaseExists, LeaseNotFound, StoreError, TooLarge
+from kstore.errors import BadRequest, Corrupt, LeaseExists, LeaseNotFound, Outdated, Refused, StoreError, TooLarge
 from kstore.model import RangeQuery
 from kstore.mvcc import txn
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
-from kstore.mvcc.store import Change, Store, pack_array
+from kstore.mvcc.store import Change, Store
 from kstore.raft.messages import Entry, SnapshotMeta
+from kstore.state import auth
 from kstore.state.session import Sessions
-from kstore.wire import pack
+from kstore.wire import LEVEL, pack
 
+ALARMS_MAX = 256
+"""Alarms raised by hand; one more is refused."""
 SNAPSHOT_CHUNK_BYTES = 512 * 1024
 SNAPSHOT_MAGIC = 'kstore-snapshot'
-SNAPSHOT_VERSION = 1
-_COUNTERS = (b'revision', b'compacted', b'swept')
+SNAPSHOT_VERSIONS = range(1, LEVEL + 1)
+"""A snapshot's version is the level of its store."""
+_LEVEL, _ALARMS = b'level', b'alarms'
+_REPLICATED = (b'revision', b'compacted', b'swept', _LEVEL, _ALARMS, auth.PREFIX)
+"""How the rows of `Table.META` begin that belong in a snapshot."""
+_OF_LEVEL_1 = Action.UPGRADE
+"""The highest action that a store applies at level 1."""
 
 
 class StoreFsm:
-    """Keys, leases and sessions behind the `Fsm` protocol of `kstore.replication.ports`."""
+    """Keys, leases, sessions and auth behind the `Fsm` protocol of `kstore.replication.ports`."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.store = Store(engine)
         self.sessions = Sessions(engine)
+        self.auth = auth.Auth(self.store)
+        self._load()
         self._applied = engine.durable_index
         self.on_changes: Callable[[Sequence[Change], int], None] = lambda changes, revision: None
         """Called by `publish` with the changes and the store's revision: watches."""
@@ -62,9 +72,18 @@ class StoreFsm:
             Action.CHECKPOINT: self._checkpoint,
             Action.NOTHING: self._nothing,
             Action.MEMBER: self._member,
+            Action.UPGRADE: self._upgrade,
+            Action.AUTH: self._auth,
+            Action.ALARM: self._alarm,
         }
         self._changes: list[Change] = []
         self.chunk_bytes = SNAPSHOT_CHUNK_BYTES
+
+    def _load(self) -> None:
+        self.level: int = wire.unpack(self.engine.get(Table.META, _LEVEL) or pack(1))
+        """Which commands this store accepts: see `kstore.wire.LEVEL`."""
+        self.alarms = {(m, kind) for m, kind in wire.unpack(self.engine.get(Table.META, _ALARMS) or pack([]))}
+        """The member and the kind of each alarm that was raised by hand."""
 
     @property
     def applied_index(self) -> int:
@@ -93,6 +112,8 @@ class StoreFsm:
     def _command(self, data: bytes, index: int) -> bytes:
         try:
             command = Command.decode(data)
+            if self.level == 1 and (command.action > _OF_LEVEL_1 or command.caller):
+                raise Outdated('the store did not accept this command yet: send it again')  # as in 0.2.0, unrecorded
             if command.client:
                 known = self.sessions.begin(command, index)
                 if known is not None:
@@ -101,6 +122,8 @@ class StoreFsm:
             return wire.failure(e)
         before = len(self._changes)
         try:
+            if self.auth.accounts.enabled and (command.client or command.caller):
+                self.auth.check_command(command)
             result = b'\x00' + self._handlers[command.action](*command.arguments)
         except Corrupt:
             raise  # of this member alone, so it is no result
@@ -117,24 +140,19 @@ class StoreFsm:
     # -- commands ------------------------------------------------------------------------------------------------
 
     def _put(self, key: Any, value: Any, lease: Any = 0, flags: Any = 0) -> bytes:
-        operation = txn.parse_put(key, value, lease, flags)
-        txn.check_operations(self.store, (operation,))
+        operation = txn.parse_put(key, value, lease, flags, level=self.level)
+        if lease or flags:
+            txn.check_put(self.store, operation)
         return txn.run(self.store, (operation,), self._changes)[0]
 
     def _delete(self, key: Any, end: Any = None, flags: Any = 0) -> bytes:
-        return txn.run(self.store, (txn.parse_delete(key, end, flags),), self._changes)[0]
+        return txn.run(self.store, (txn.parse_delete(key, end, flags, level=self.level),), self._changes)[0]
 
     def _txn(self, compares: Any, success: Any, failure: Any) -> bytes:
-        if (change := txn.swap(self.store, compares, success, failure)) is not None:
+        if (change := txn.swap(self.store, compares, success, failure, self.level)) is not None:
             self._changes.append(change)
             return pack((change.revision, True, ((change.revision, None),)))
-        conditions = txn.parse_compares(compares)
-        branches = txn.parse_operations(failure), txn.parse_operations(success)
-        succeeded = all(txn.holds(self.store, c) for c in conditions)
-        operations = branches[succeeded]
-        txn.check_operations(self.store, operations)
-        results = txn.run(self.store, operations, self._changes)
-        return b'\x93' + pack(self.store.revision) + pack(succeeded) + pack_array(results)
+        return txn.execute(self.store, txn.parse(compares, success, failure, level=self.level), self._changes)
 
     def refusal(self, data: bytes) -> bytes | None:
         """The result of a transaction whose compares fail in the current state and which then only reads; else None.
@@ -145,25 +163,22 @@ class StoreFsm:
             command = Command.decode(data)
             if command.retry or command.action != Action.TXN:
                 return None
-            compares, _, failure = command.arguments
-            conditions = txn.parse_compares(compares)
-            operations = txn.parse_operations(failure)
-            if all(txn.holds(self.store, c) for c in conditions):
+            transaction = txn.parse(*command.arguments, level=self.level)
+            self.auth.check_txn(command.caller, transaction)
+            if all(txn.holds(self.store, c) for c in transaction.compares):
                 return None
-            if not all(isinstance(op, RangeQuery) for op in operations):
+            if not all(isinstance(op, RangeQuery) for op in transaction.failure):
                 return None
-            txn.check_operations(self.store, operations)
-        except (StoreError, ValueError, TypeError):
+            return wire.success(txn.execute(self.store, transaction, []))
+        except (StoreError, TypeError):
             return None  # applying the command reports the error
-        results = txn.run(self.store, operations, [])
-        return wire.success(b'\x93' + pack(self.store.revision) + b'\xc2' + pack_array(results))
 
     def _compact(self, revision: Any) -> bytes:
         self.store.compact(txn.check_int(revision, 'revision'))
         return pack([self.store.revision])
 
     def _grant(self, lease_id: Any, ttl_s: Any) -> bytes:
-        txn.check_int(lease_id, 'lease')
+        txn.check_lease(lease_id, level=self.level)
         if txn.check_int(ttl_s, 'ttl') > TTL_S_MAX:
             raise TooLarge('too large lease TTL')
         if not lease_id:
@@ -173,17 +188,12 @@ class StoreFsm:
         if len(self.store.leases) >= LEASES_MAX:
             raise TooLarge(f'more than {LEASES_MAX} leases')
         ttl_s = max(ttl_s, TTL_S_MIN)
-        self._write_lease(lease_id, ttl_s, ttl_s)
-        self.store.leases.grant(lease_id, ttl_s)
+        self.store.save_lease(self.store.leases.grant(lease_id, ttl_s))
         self.on_granted(lease_id)
         return pack([lease_id, ttl_s])
 
-    def _write_lease(self, lease_id: int, ttl_s: int, remaining_s: int) -> None:
-        record = ttl_s.to_bytes(8, 'big') + remaining_s.to_bytes(8, 'big')
-        self.engine.put(Table.LEASES, lease_id.to_bytes(8, 'big'), record)
-
     def _revoke(self, lease_id: Any) -> bytes:
-        if txn.check_int(lease_id, 'lease') not in self.store.leases:
+        if txn.check_lease(lease_id) not in self.store.leases:
             raise LeaseNotFound('requested lease not found')
         self._end_leases([lease_id])
         return pack([self.store.revision])
@@ -202,20 +212,19 @@ class StoreFsm:
             assert lease is not None, 'the caller looked'
             deletions = [txn.Delete(key, None, 0) for key in sorted(lease.keys)]
             txn.run(self.store, deletions, self._changes)
-            self.store.leases.revoke(lease_id)
-            self.engine.delete(Table.LEASES, lease_id.to_bytes(8, 'big'))
+            self.store.drop_lease(lease_id)
             self.on_revoked(lease_id)
 
     def _checkpoint(self, pairs: Any) -> bytes:
         if not isinstance(pairs, list) or not all(isinstance(p, list) and len(p) == 2 for p in pairs):
             raise BadRequest('checkpoints must be pairs')
         for lease_id, remaining_s in pairs:
-            txn.check_int(lease_id, 'lease')
+            txn.check_lease(lease_id, level=self.level)
             txn.check_int(remaining_s, 'remaining')
             lease = self.store.leases.get(lease_id)
             if lease is not None:
                 lease.remaining_s = min(max(remaining_s, 1), lease.ttl_s)
-                self._write_lease(lease_id, lease.ttl_s, lease.remaining_s)
+                self.store.save_lease(lease)
         return pack([self.store.revision])
 
     def _nothing(self) -> bytes:
@@ -231,6 +240,33 @@ class StoreFsm:
     def members(self) -> dict[int, str]:
         """Addresses that were changed since the cluster was founded; empty ones are of members that are gone."""
         return {int.from_bytes(k, 'big'): v.decode() for k, v in self.engine.scan(Table.MEMBERS)}
+
+    def added_members(self) -> list[int]:
+        """The members that were added, or are being added. An address is replicated before its member joins."""
+        return [member for member, address in self.members().items() if address]
+
+    def _upgrade(self, members: Any) -> bytes:
+        if any(member not in members for member in self.added_members()):
+            raise Refused('a member was added meanwhile')
+        self.raise_level()
+        return pack([self.store.revision])
+
+    def raise_level(self) -> None:
+        self.level = LEVEL
+        self.engine.put(Table.META, _LEVEL, pack(LEVEL))
+
+    def _auth(self, *change: Any) -> bytes:
+        self.auth.change(*change)
+        return pack([self.store.revision])
+
+    def _alarm(self, member: Any, kind: Any, raised: Any) -> bytes:
+        if type(member) is not int or kind not in ('NOSPACE', 'CORRUPT'):
+            raise BadRequest('an alarm is a member, and NOSPACE or CORRUPT')
+        if raised and len(self.alarms) >= ALARMS_MAX:
+            raise TooLarge(f'more than {ALARMS_MAX} alarms')
+        (self.alarms.add if raised else self.alarms.discard)((member, kind))
+        self.engine.put(Table.META, _ALARMS, pack(sorted(self.alarms)))
+        return pack([self.store.revision])
 
     # -- durability ----------------------------------------------------------------------------------------------
 
@@ -251,7 +287,7 @@ class StoreFsm:
         """
         self.store.check_whole()
         self._save()
-        return _stream(self.engine.view(), self._applied, self.chunk_bytes)
+        return _stream(self.engine.view(), self.level, self._applied, self.chunk_bytes)
 
     async def restore(self, meta: SnapshotMeta, chunks: AsyncIterable[bytes]) -> None:
         """Replace the whole state by a snapshot, durably (see `Fsm.restore`)."""
@@ -262,18 +298,20 @@ class StoreFsm:
             self._applied = meta.index
             self.store.load()
             self.sessions.load()
+            self.auth.load()
+            self._load()
         self.on_restore()
 
     def close(self) -> None:
         self.engine.close()
 
 
-async def _stream(view: EngineView, index: int, chunk_bytes: int) -> AsyncIterator[bytes]:
+async def _stream(view: EngineView, level: int, index: int, chunk_bytes: int) -> AsyncIterator[bytes]:
     """Pieces of `_frames`, cut to size, and a trailer with the CRC-32 of all before it."""
     crc = 0
     pending = b''
     try:
-        for frame in _frames(view, index, chunk_bytes):
+        for frame in _frames(view, level, index, chunk_bytes):
             crc = zlib.crc32(frame, crc)
             pending += frame
             while len(pending) >= chunk_bytes:
@@ -284,14 +322,14 @@ async def _stream(view: EngineView, index: int, chunk_bytes: int) -> AsyncIterat
         view.close()
 
 
-def _frames(view: EngineView, index: int, chunk_bytes: int) -> Iterator[bytes]:
+def _frames(view: EngineView, level: int, index: int, chunk_bytes: int) -> Iterator[bytes]:
     """A header and frames `[table, [key, value, ...]]`."""
-    yield wire.frame(pack([SNAPSHOT_MAGIC, SNAPSHOT_VERSION, index]))
+    yield wire.frame(pack([SNAPSHOT_MAGIC, level, index]))
     for table in Table:
         batch: list[bytes] = []
         size = 0
         for key, value in view.scan(table):
-            if table is Table.META and key not in _COUNTERS:
+            if table is Table.META and not key.startswith(_REPLICATED):
                 continue
             batch += (key, value)
             size += len(key) + len(value)
@@ -313,7 +351,7 @@ async def load_snapshot(engine: Engine, chunks: AsyncIterable[bytes], index: int
             for payload in reader.feed(chunk):
                 value = wire.unpack(payload)
                 if not header:
-                    if value[:2] != [SNAPSHOT_MAGIC, SNAPSHOT_VERSION]:
+                    if value[0] != SNAPSHOT_MAGIC or value[1] not in SNAPSHOT_VERSIONS:
                         raise Corrupt('not a snapshot of this version')
                     if value[2] != index:
                         raise Corrupt(f'it is the state after entry {value[2]}, not {index}')

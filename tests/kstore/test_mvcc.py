@@ -27,7 +27,7 @@ State = dict[bytes, tuple[bytes, int, int, int]]  # value, create, mod, version
 def put(store: Store, key: bytes, value: bytes = b'v', lease: int = 0, flags: int = 0) -> tuple[Any, list[Change]]:
     changes: list[Change] = []
     operation = txn.parse_put(key, value, lease, int(flags))
-    txn.check_operations(store, [operation])
+    txn.check_put(store, operation)
     return unpack(txn.run(store, [operation], changes)[0]), changes
 
 
@@ -274,11 +274,8 @@ def test_a_range_can_be_sorted_and_filtered(store: Store):
 
 
 def transact(store: Store, compares: list[Any], success: list[Any], failure: list[Any]) -> tuple[bool, list[Any]]:
-    conditions = txn.parse_compares(compares)
-    branches = txn.parse_operations(failure), txn.parse_operations(success)
-    good = all(txn.holds(store, c) for c in conditions)
-    txn.check_operations(store, branches[good])
-    return good, [unpack(r) for r in txn.run(store, branches[good], [])]
+    _, good, results = unpack(txn.execute(store, txn.parse(compares, success, failure), []))
+    return good, results
 
 
 def test_a_transaction_writes_at_one_revision_and_reads_its_own_writes(store: Store):
@@ -348,16 +345,26 @@ def test_a_transaction_is_refused_before_anything_is_written(store: Store):
 
 @pytest.mark.parametrize(
     'operation',
-    [[1], [1, b''], [1, 'text', b''], [1, b'a', 'text'], [1, b'a', b'', -1], [9, b'a'], 'x', [3], [3, b'a', None, 'x']],
+    [
+        [1],
+        [1, b''],
+        [1, 'text', b''],
+        [1, b'a', 'text'],
+        [1, b'a', b'', 1 << 63],
+        [9, b'a'],
+        'x',
+        [3],
+        [3, b'a', None, 'x'],
+    ],
 )
 def test_malformed_operations_are_bad_requests(operation: Any):
     with pytest.raises(BadRequest):
-        txn.parse_operations([operation])
+        txn.parse([], [operation], [])
 
 
 def test_sizes_over_the_limit_are_refused():
-    with pytest.raises(TooLarge, match='key of 481 bytes'):
-        txn.parse_put(b'k' * 481)
+    with pytest.raises(TooLarge, match='key of 1572865 bytes'):
+        txn.parse_put(b'k' * (txn.KEY_BYTES_MAX + 1))
     with pytest.raises(TooLarge, match='value'):
         txn.parse_put(b'k', b'v' * (txn.VALUE_BYTES_MAX + 1))
 

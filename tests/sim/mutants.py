@@ -90,8 +90,8 @@ MUTANTS = (
            'while self._reads and self._reads[0].round <= confirmed:', 'while self._reads:'),
     # --- exactly once ---------------------------------------------------------------------------------------------
     Mutant('a snapshot leaves out the sessions', 'store', 4, 'kstore/state/fsm.py',
-           'if table is Table.META and key not in _COUNTERS:',
-           'if table is Table.SESSIONS or (table is Table.META and key not in _COUNTERS):'),
+           'if table is Table.META and not key.startswith(_REPLICATED):',
+           'if table is Table.SESSIONS or (table is Table.META and not key.startswith(_REPLICATED)):'),
     Mutant('sessions are not flushed', 'store', 2, 'kstore/state/fsm.py', '        self.store.save()\n        self.sessions.save()',
            '        self.store.save()'),
     Mutant('a retry is not marked as one', 'store', 2, 'kstore/member/tickets.py', 'replace(command, retry=True)',

@@ -1,0 +1,36 @@
+"""A set of keys, kept as the fewest ranges: what a transaction deletes, or what a user may read."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+
+from kstore.model import NO_END
+
+
+class Ranges:
+    """The union of key ranges. As in a query, an `end` of None means one key, and NO_END means no upper bound."""
+
+    __slots__ = ('_cuts',)
+
+    def __init__(self) -> None:
+        self._cuts: list[bytes] = []
+        """Starts and ends in turn, ascending. The last range may lack its end."""
+
+    def add(self, key: bytes, end: bytes | None) -> None:
+        cuts, stop = self._cuts, end or key + b'\0'
+        low = bisect_left(cuts, key)
+        start = [] if low % 2 else [key]
+        if stop == NO_END:
+            cuts[low:] = start
+        elif key < stop:
+            high = bisect_right(cuts, stop)
+            cuts[low:high] = start if high % 2 else [*start, stop]
+
+    def update(self, other: Ranges) -> None:
+        for key, end in zip(other._cuts[::2], [*other._cuts[1::2], NO_END], strict=False):
+            self.add(key, end)
+
+    def covers(self, key: bytes, end: bytes | None = None) -> bool:
+        """Whether the whole range is in the set."""
+        at = bisect_right(self._cuts, key)
+        return at % 2 == 1 and (end is None or at == len(self._cuts) or NO_END != end <= self._cuts[at])

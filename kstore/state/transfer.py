@@ -1,0 +1,92 @@
+"""A store's contents apart from its tables: for moving them from another store into ours, and back."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from kstore.engine.layers import Engine, EngineView, Table
+from kstore.errors import Corrupt
+from kstore.model import KeyValue
+from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
+from kstore.mvcc.store import version_of
+from kstore.state import auth
+from kstore.state.auth import Accounts
+from kstore.state.fsm import StoreFsm
+
+
+class Version(NamedTuple):
+    """One write. A deletion has only `key` and `mod_revision`, so its `version` is 0."""
+
+    sub: int
+    """Its position among the writes of its revision."""
+    kv: KeyValue
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    revision: int
+    compacted: int
+    versions: Iterable[Version]
+    """By ascending revision and `sub`. Some that the compaction has made obsolete may still be among them."""
+    leases: Sequence[tuple[int, int, int]] = ()
+    """Each lease's id, TTL and remaining seconds; 0 remaining seconds mean the whole TTL."""
+    auth: Accounts = field(default_factory=Accounts)
+
+
+async def build(engine: Engine, contents: Contents, index: int) -> None:
+    """Fill an empty engine, durably, as the state after log entry `index`.
+
+    Raises Corrupt for contents that no store can have; OSError.
+    """
+    fsm = StoreFsm(engine)
+    store = fsm.store
+    fsm.raise_level()
+    if len(contents.leases) > LEASES_MAX:
+        raise Corrupt(f'there are {len(contents.leases)} leases, and the limit is {LEASES_MAX}')
+    for lease_id, ttl_s, remaining_s in contents.leases:
+        if not lease_id or ttl_s > TTL_S_MAX:
+            raise Corrupt(f'lease {lease_id} is malformed')
+        store.save_lease(store.leases.grant(lease_id, max(ttl_s, TTL_S_MIN), max(0, min(remaining_s, ttl_s))))
+    last = (0, 0)
+    for sub, kv in contents.versions:
+        sound = kv.key and 0 <= sub < 1 << 32 and 0 <= kv.create_revision <= kv.mod_revision and kv.version >= 0
+        if not sound or (kv.mod_revision, sub) <= last or kv.mod_revision < 1:
+            raise Corrupt(f'the write at revision {kv.mod_revision} is out of order or malformed')
+        last = kv.mod_revision, sub
+        store.adopt(kv if kv.version else KeyValue(kv.key, b'', 0, kv.mod_revision, 0, 0), sub)
+        if engine.full:
+            await engine.flush(0)
+    store.revision = max(1, contents.revision, contents.compacted, last[0])
+    store.compacted = max(0, contents.compacted)
+    fsm.auth.adopt(contents.auth)
+    store.save()
+    await engine.flush(index)
+
+
+@dataclass(frozen=True, slots=True)
+class _Versions:
+    view: EngineView
+
+    def __iter__(self) -> Iterator[Version]:
+        return (Version(*version_of(log_key, record)) for log_key, record in self.view.scan(Table.LOG))
+
+
+@contextlib.contextmanager
+def read_out(fsm: StoreFsm) -> Iterator[Contents]:
+    """The present contents, which later writes do not change.
+
+    Raises Stopped while a snapshot is being installed. Each pass over the versions may raise OSError, Corrupt.
+    """
+    store = fsm.store
+    store.check_whole()
+    with contextlib.closing(fsm.engine.view()) as view:
+        yield Contents(
+            store.revision,
+            store.compacted,
+            _Versions(view),
+            sorted((lease.id, lease.ttl_s, lease.remaining_s) for lease in store.leases.all()),
+            Accounts.read(view.scan(Table.META, auth.PREFIX, auth.END)),
+        )
