@@ -8,6 +8,7 @@ that the machine does not serve, are reached through a node agent.
 from __future__ import annotations
 
 import base64
+import posixpath
 import random
 import socket
 import ssl
@@ -104,14 +105,19 @@ class Backend:
         bundle, timeout = config.get('caBundle') or '', f'timeout={timeout_s}s'
         if config.get('url'):
             parts = urlsplit(config['url'])
-            path = f'{parts.path}?{parts.query}{"&" if parts.query else ""}{timeout}'
+            path = f'{_cleaned(parts.path)}?{parts.query}{"&" if parts.query else ""}{timeout}'
             return Backend(url=f'{parts.scheme}://{parts.netloc}', path=path, ca_bundle=bundle, anonymous=True)
         service = config.get('service') or {}
         return Backend(
             namespace=service.get('namespace') or '', service=service.get('name') or '',
-            port=service.get('port') or 443, path=f'/{(service.get("path") or "").lstrip("/")}?{timeout}',
+            port=service.get('port') or 443, path=f'{_cleaned(service.get("path") or "")}?{timeout}',
             ca_bundle=bundle, anonymous=True,
         )  # fmt: skip
+
+
+def _cleaned(path: str) -> str:
+    """A path as client-go sends it, after Go's `path.Join`. envtest's URLs for webhooks have two slashes."""
+    return posixpath.normpath(f'/{path.lstrip("/")}')
 
 
 class Resolver:
