@@ -1,7 +1,8 @@
-"""Files that a command line names."""
+"""Files that a command line names, and the user's folders."""
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from kcore.env import Env
@@ -14,3 +15,9 @@ def read(path: Path) -> bytes:
         return Env.real().disk.read(path)
     except OSError as e:
         raise CliError(f'error reading {path}: {(e.strerror or str(e)).lower()}') from None
+
+
+def user_folder(variable: str, default: str) -> Path:
+    """Kubeling's folder in one of the user's directories. Source: the XDG Base Directory Specification."""
+    named = os.environ.get(variable, '')
+    return (Path(named) if os.path.isabs(named) else Path.home() / default) / 'kubeling'

@@ -16,8 +16,10 @@ from typing import Any, Protocol
 
 import jwt.algorithms
 import structlog
+from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from kcore.env import Env
 from kcore.tasks import BadSetting
@@ -154,11 +156,12 @@ def load_private(path: Path, data: bytes) -> PrivateKey:
 
 
 def load_public(path: Path, data: bytes) -> PublicKey:
-    """A public key, or the public half of a private one. Raises BadKey."""
+    """A public key, that of a certificate, or the public half of a private one. Raises BadKey."""
     if b'PRIVATE KEY' in data:
         return load_private(path, data).public_key()
     try:
-        key = serialization.load_pem_public_key(data)
+        is_certificate = b'BEGIN CERTIFICATE' in data
+        key = x509.load_pem_x509_certificate(data).public_key() if is_certificate else load_pem_public_key(data)
     except ValueError as e:
         raise BadKey(f'{path}: no public key in PEM form ({e})') from None
     if not isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey):

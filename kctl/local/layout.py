@@ -127,6 +127,8 @@ class Layout:
     registry: bool = False
     registry_port: int = 0
     """The port of the cluster's own registry; 0 for the one in PORTS."""
+    node_names: tuple[str, ...] = ()
+    """The names of the first Nodes, where they are not node-1, node-2 and so on."""
 
     has_peers: ClassVar[bool] = False
     """Whether the cluster may have other machines. They share its roster, its ports and its keys."""
@@ -192,7 +194,7 @@ class Layout:
         return str(IPv4Network(self.service_cidr)[10])
 
     def node_name(self, n: int) -> str:
-        return f'node-{n}'
+        return self.node_names[n - 1] if n <= len(self.node_names) else f'node-{n}'
 
     def node_address(self, n: int) -> str:
         """The address of a node's agent on the machine's network."""

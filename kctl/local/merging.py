@@ -7,6 +7,7 @@ Source: client-go tools/clientcmd/config.go (ModifyConfig, which file is written
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import re
 from collections.abc import Iterator
@@ -35,13 +36,13 @@ def merge(layout: Layout, env: Env) -> str:
     path = _own_files()[0]
     if path == layout.kubeconfig:
         return f'{path} is the kubeconfig of this cluster already.'
-    with _changing(path, env) as document:
+    with changing(path, env) as document:
         known = _authority(document, layout)
         # The entry of a cluster whose data directory is gone may be replaced.
         if known not in (None, layout.pki / CA_FILE) and env.disk.exists(path.parent / str(known)):
             raise ClusterError(f'{path} has another cluster {layout.context}; choose a name with `up --name`.')
         for section, own in entries(layout, env).items():
-            document[section] = _without(document.get(section), own) + own
+            document[section] = without(document.get(section), own) + own
         document['current-context'] = layout.context
     return f'{path}: the current context is {layout.context}.'
 
@@ -50,20 +51,20 @@ def remove(layout: Layout, env: Env) -> None:
     """Take the cluster out of the user's kubeconfigs that have it. Raises ClusterError."""
     for path in _own_files() if env.disk.exists(layout.kubeconfig) else ():
         try:
-            merged = _authority(_read(path, env), layout) == layout.pki / CA_FILE
+            merged = _authority(read(path, env), layout) == layout.pki / CA_FILE
         except ClusterError:  # an unusable file is no reason to keep the cluster
             continue
         if merged:
-            with _changing(path, env) as document:
+            with changing(path, env) as document:
                 for section, own in entries(layout, env).items():
-                    document[section] = _without(document.get(section), own)
+                    document[section] = without(document.get(section), own)
                 if document.get('current-context') == layout.context:
                     document['current-context'] = ''
 
 
 def entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
     """The cluster's entries by section, without the short names that all clusters share."""
-    document = _read(layout.kubeconfig, env)
+    document = read(layout.kubeconfig, env)
     for entry in document['clusters']:
         entry['cluster'].pop('certificate-authority-data', None)
         entry['cluster']['certificate-authority'] = str(layout.pki / CA_FILE)
@@ -73,7 +74,8 @@ def entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
     return {section: [e for e in document[section] if not _SHORT.fullmatch(e['name'])] for section in SECTIONS}
 
 
-def _without(present: list[Obj] | None, others: list[Obj]) -> list[Obj]:
+def without(present: list[Obj] | None, others: list[Obj]) -> list[Obj]:
+    """The entries of a section whose names none of the others has."""
     names = {e['name'] for e in others}
     return [e for e in present or () if e.get('name') not in names]
 
@@ -84,31 +86,44 @@ def _authority(document: Obj, layout: Layout) -> Path | None:
     return None if entry is None else Path((entry.get('cluster') or {}).get('certificate-authority') or '.')
 
 
-def _read(path: Path, env: Env) -> Obj:
+def read(path: Path, env: Env) -> Obj:
     """A missing file is an empty kubeconfig. Raises ClusterError."""
+    if os.path.exists(path) and not path.is_file() and path != Path(os.devnull):
+        raise ClusterError(f'{path} is not a regular file.')
     try:
-        document = goyaml.load(env.disk.read(path) if env.disk.exists(path) else b'')
+        text = env.disk.read(path) if env.disk.exists(path) else b''
+        document, *more = [one for one in goyaml.load_all(text) if one is not None] or [{}]
     except OSError as e:
         raise ClusterError(f'{path} cannot be read as a kubeconfig: {e.strerror}.') from e
     except goyaml.ERRORS as e:
         raise ClusterError(f'{goyaml.complaint(e, path)}.') from e
-    if not isinstance(document, dict | None):
+    if not isinstance(document, dict) or more or not all(_is_section(document.get(name)) for name in SECTIONS):
         raise ClusterError(f'{path} is not a kubeconfig.')
     return document or {'apiVersion': 'v1', 'kind': 'Config'}
 
 
+def _is_section(value: object) -> bool:
+    return value is None or (isinstance(value, list) and all(isinstance(entry, dict) for entry in value))
+
+
 @contextlib.contextmanager
-def _changing(path: Path, env: Env) -> Iterator[Obj]:
+def changing(path: Path, env: Env) -> Iterator[Obj]:
     """The file's content, which is written back after the block. Raises ClusterError."""
+    if path == Path(os.devnull):
+        yield read(path, env)
+        return
     env.disk.mkdir(path.parent)
     lock = path.with_name(f'{path.name}.lock')
-    try:
-        os.close(os.open(lock, os.O_CREAT | os.O_EXCL, 0o600))
-    except FileExistsError:
-        raise ClusterError(f'{path} is being changed by another program; if not, delete {lock}.') from None
-    try:
-        document = _read(path, env)
+    with contextlib.ExitStack() as held:
+        folder = os.open(path.parent, os.O_RDONLY | os.O_CLOEXEC)
+        held.callback(os.close, folder)
+        with contextlib.suppress(OSError):  # NFS locks no directory; the lock file still protects
+            fcntl.flock(folder, fcntl.LOCK_EX)  # our own commands wait for each other
+        try:
+            os.close(os.open(lock, os.O_CREAT | os.O_EXCL, 0o600))
+        except FileExistsError:
+            raise ClusterError(f'{path} is being changed by another program; if not, delete {lock}.') from None
+        held.callback(env.disk.remove, lock)
+        document = read(path, env)
         yield document
         env.disk.replace(path, goyaml.dump(document, sort_keys=False).encode())
-    finally:
-        env.disk.remove(lock)

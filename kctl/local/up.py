@@ -103,7 +103,7 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
 
 
 async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> None:
-    names = {name_of('node', n) for n in range(1, layout.nodes + 1)}
+    names = {layout.node_name(n) for n in range(1, layout.nodes + 1)}
     await Watcher(client, progress).until(
         f'{layout.nodes} node{"s" * (layout.nodes != 1)} Ready',
         NODES,

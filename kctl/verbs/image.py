@@ -59,7 +59,11 @@ def load(session: Session, archive: str, name: str | None, nodes: Sequence[str])
         raise CliError(
             f'there is no file {archive}; for an image of Docker, run `docker save {archive} | kctl image load`'
         )
-    targets = _nodes(session, nodes)
+    return load_archive(archive, name, nodes_of(session, nodes))
+
+
+def load_archive(archive: str, name: str | None, targets: Sequence[Node]) -> int:
+    """Load the images of an archive, and return the exit code. Raises CliError."""
     try:
         with open_archive(sys.stdin.buffer if archive == '-' else Path(archive)) as images:
             return max(_each(targets, partial(_load, platforms)) for platforms in _by_name(images, name))
@@ -85,7 +89,7 @@ def ls(session: Session, output: str | None, nodes: Sequence[str]) -> int:
                 item['inUse'] |= image['in_use']
                 item['nodes'].append(node.name)
 
-    code = _each(_nodes(session, nodes), collect)
+    code = _each(nodes_of(session, nodes), collect)
     items = [found[key] for key in sorted(found)]
     if output:
         say(to_json({'items': items}))
@@ -102,7 +106,7 @@ def ls(session: Session, output: str | None, nodes: Sequence[str]) -> int:
 @NODES
 def pull(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
     """Pull images from their registries, or build `venv:` images."""
-    targets = _nodes(session, nodes)
+    targets = nodes_of(session, nodes)
     return max(_each(targets, partial(_pull, image)) for image in images)
 
 
@@ -114,11 +118,11 @@ def rm(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
     """Remove images by name or id. An image that a pod uses is not removed from any node."""
     if not all(images):
         raise CliError('image name may not be empty')
-    targets = _nodes(session, nodes)
+    targets = nodes_of(session, nodes)
     return max(_remove(image, targets) for image in images)
 
 
-def _nodes(session: Session, names: Sequence[str]) -> list[Node]:
+def nodes_of(session: Session, names: Sequence[str]) -> list[Node]:
     http = session.http
     named = [http.get(f'/api/v1/nodes/{checked(name, "node name")}') for name in names]
     found = named or http.get('/api/v1/nodes')['items']

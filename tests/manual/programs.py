@@ -24,13 +24,13 @@ from tests.support.kubectl import KUBECTL
 
 FOREIGN = {
     'the shell and its tools': {
-        '.', 'cat', 'cd', 'cp', 'curl', 'echo', 'export', 'grep', 'mkdir', 'mktemp', 'sleep', 'sort',
+        '.', 'cat', 'cd', 'cp', 'curl', 'echo', 'eval', 'export', 'grep', 'mkdir', 'mktemp', 'sleep', 'sort', 'which',
     },
     'installers, which need a network': {'apt-get', 'micromamba', 'npm', 'pip', 'venv'},
     'test runners, whose options depend on their plugins': {'pytest'},
     'programs that the quick tests do not have': {
         'docker', 'etcdctl', 'helm', 'kube-controller-manager', 'kube-scheduler', 'prometheus', 'schemathesis',
-        'skopeo', 'tilt',
+        'go', 'make', 'skopeo', 'tilt',
     },
 }  # fmt: skip
 """The programs whose arguments are not checked, by reason."""
@@ -55,6 +55,8 @@ def check(words: list[str], *, complete: bool) -> None:
             pass
         case 'kctl', _:
             _kctl(args, complete)
+        case 'kind', _:
+            _kctl(['kind', *args], complete)
         case 'kubectl', _:
             _kubectl(args)
         case 'store', _:  # the shell function of operations.md

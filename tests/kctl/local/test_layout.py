@@ -295,7 +295,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'pod_network': 'private', 'pod_range': '10.1.0.0/16', 'service_range': '10.2.0.0/16'}
         | {'published': ('8080:80',), 'mounts': ('/a:/b',), 'component_pods': True},
         {'devices': ('gpu=2',)},
-        {'registry': True, 'registry_port': 5001},
+        {'registry': True, 'registry_port': 5001, 'node_names': ('kind-control-plane',)},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))

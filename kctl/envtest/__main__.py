@@ -1,0 +1,20 @@
+"""`python -m kctl.envtest etcd | kube-apiserver FLAGS`: what the scripts of `kctl envtest` run."""
+
+import sys
+from importlib import import_module
+
+from kcore import imports
+
+PROGRAMS = {'etcd': 'kctl.envtest.etcd', 'kube-apiserver': 'kctl.envtest.apiserver'}
+USAGE = "Kubeling's {} for envtest. It takes the flags that envtest passes; see docs/from-envtest.md."
+
+if __name__ == '__main__':
+    name, *arguments = sys.argv[1:] or ['']
+    if name not in PROGRAMS or {'-h', '--help'} & {*arguments}:  # envtest asks for help before each start
+        print(USAGE.format(name if name in PROGRAMS else ' and '.join(PROGRAMS)))
+        sys.exit(0 if name in PROGRAMS else 2)
+    with imports.quickly():
+        from kctl.envtest.flags import run
+
+        program = import_module(PROGRAMS[name])
+    sys.exit(run(name, program.main, arguments))

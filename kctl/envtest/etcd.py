@@ -1,0 +1,19 @@
+"""envtest's `etcd`: one member of the store. Its data outlive a restart of the API server."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from kcore import process
+from kctl.envtest.flags import Flags
+from kctl.local.nearest import Warn
+from kstore import server
+from kstore.config import StoreConfig
+
+HARMLESS = ('advertise-client-urls', 'listen-peer-urls', 'unsafe-no-fsync')
+
+
+def main(flags: Flags, warn: Warn) -> int:
+    config = StoreConfig(listen=flags.address('listen-client-urls'), data_dir=Path(flags.one('data-dir')))
+    flags.warn_of_rest(HARMLESS, warn)
+    return process.main('etcd', server.run, config)

@@ -1,0 +1,17 @@
+"""The values of `kctl envtest --with`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from kcore.tasks import BadSetting
+
+SWITCHES = ('gc', 'controllers', 'pods')
+"""Each includes those before it."""
+
+
+def highest(given: Collection[str]) -> str:
+    """The switch that includes all the given ones; empty if there are none. Raises BadSetting."""
+    if unknown := {*given} - {*SWITCHES}:
+        raise BadSetting(f'--with takes {", ".join(SWITCHES)}, not {min(unknown)!r}')
+    return max(given, key=SWITCHES.index, default='')

@@ -1,0 +1,44 @@
+"""The nearest that Kubeling serves to the release, gates and APIs that a project asks of another tool.
+
+Such a project was not written for Kubeling. Most of its tests pass without the rest, so that gets a warning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from kcore.features.choice import Choice, Wish
+from kcore.features.table import NEWEST, OLDEST
+from kcore.tasks import BadSetting
+
+Warn = Callable[[str], None]
+
+
+def release(minor: int, source: str, warn: Warn) -> str:
+    """The served release that is nearest to 1.`minor`, which `source` asks for."""
+    served = min(max(minor, OLDEST), NEWEST)
+    if served != minor:
+        warn(f'{source} asks for Kubernetes 1.{minor}; Kubeling serves 1.{OLDEST} to 1.{NEWEST} and takes 1.{served}')
+    return f'1.{served}'
+
+
+def wish(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: Warn) -> Wish:
+    """A wish with those of the gates and APIs that the release can have. Raises BadSetting for a wrong release."""
+    Choice.of(Wish(version))
+
+    def accepted(setting: str, check: Callable[[], object]) -> bool:
+        try:
+            check()
+        except BadSetting as e:
+            warn(f'{setting} is ignored: {str(e).partition(": ")[2]}')
+            return False
+        return True
+
+    def check_api(setting: str) -> None:
+        from kapi.release.apis import served  # noqa: PLC0415 — it imports all kinds
+
+        served(Choice.of(Wish(version, kept, (setting,))))
+
+    kept = tuple(g for g in gates if accepted(g, partial(Choice.of, Wish(version, (g,)))))
+    return Wish(version, kept or None, tuple(a for a in apis if accepted(a, partial(check_api, a))) or None)

@@ -1,0 +1,48 @@
+"""`kctl envtest`: the variables that make a Go project's envtest suites run on Kubeling."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from pathlib import Path
+
+import click
+
+from kcore.env import Env
+from kcore.features.gates import DEFAULT, minor_of
+from kcore.tasks import BadSetting
+from kctl.envtest import assets, switches
+from kctl.errors import CliError
+from kctl.local import nearest
+from kctl.verbs.lib import flags
+from kctl.verbs.lib.clusters import DIRECTORY
+from kctl.verbs.lib.session import Verb, say, warn
+
+
+@click.command('envtest', cls=Verb)
+@click.option(
+    '--with', 'parts', metavar='PARTS', multiple=True, callback=flags.listed,
+    help='gc: collect garbage and delete namespaces. controllers: run all. pods: also schedule and simulate pods.',
+)  # fmt: skip
+@click.option('--kubernetes-version', metavar='1.NN', help='The release to serve. Default: that of the project.')
+@click.option('--dir', 'folder', type=DIRECTORY, help='Where to write the programs. Default: ~/.cache/kubeling.')
+def command(parts: tuple[str, ...], kubernetes_version: str | None, folder: Path | None) -> None:
+    """Print the variables that run envtest suites on Kubeling: `eval "$(kctl envtest)"`."""
+    env = Env.real()
+    try:
+        switch = switches.highest(parts)
+        if kubernetes_version is not None:
+            release, source = f'1.{minor_of(kubernetes_version)}', ''
+        elif asked := assets.asked(Path.cwd(), env):
+            release, source = nearest.release(*asked, lambda text: warn(f'Warning: {text}.')), f' (from {asked[1]})'
+        else:
+            release, source = DEFAULT.release, ''
+        variables = assets.write(folder, release, switch, env)
+    except BadSetting as e:
+        raise CliError(str(e)) from None
+    except OSError as e:
+        raise CliError(f'{e.filename}: {e.strerror}') from None
+    if os.environ.get('USE_EXISTING_CLUSTER', '').lower() == 'true':
+        warn('Warning: USE_EXISTING_CLUSTER is set, so envtest starts no API server.')
+    warn(f'envtest gets Kubernetes {release}{source}, with {",".join(parts) or "no controllers"}.')
+    say('\n'.join(f'export {name}={shlex.quote(value)}' for name, value in variables.items()))

@@ -1,0 +1,321 @@
+"""`kctl kind …`: kind's commands, with its flags and output. Names and kubeconfigs go to standard output."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import platform
+import shlex
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from kcore import __version__, goyaml, imports
+from kcore.env import Env
+from kctl import durations, files
+from kctl.errors import CliError
+from kctl.kind import clusters, images, kubeconfig
+from kctl.local import launchers, nearest
+from kctl.local.images import image_options, registry_options
+from kctl.local.layout import ClusterError, Layout
+from kctl.verbs import image as image_verbs
+from kctl.verbs.lib import flags
+from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
+from kctl.verbs.lib.session import Flags, Session, Verb, say
+from kctl.verbs.lib.suggestions import Commands
+from knode.images.reference import parse
+from knode.node.errors import ImageError
+
+VERSION = '0.33.0'
+"""The release of kind whose commands these are. Scripts compare it."""
+NAME_VARIABLE, DEFAULT_NAME = 'KIND_CLUSTER_NAME', 'kind'
+_QUIET = 'kctl.kind.quiet'
+
+
+def _set_quiet(ctx: click.Context, _option: click.Parameter, quiet: bool) -> None:
+    ctx.meta[_QUIET] = quiet or ctx.meta.get(_QUIET, False)
+
+
+def _is_quiet() -> bool:
+    return bool(click.get_current_context().meta.get(_QUIET))
+
+
+def _remark(text: str) -> None:
+    if not _is_quiet():
+        print(text, file=sys.stderr, flush=True)
+
+
+def _warn(text: str) -> None:
+    _remark(f'WARNING: {text}.')
+
+
+EVERYWHERE: Callable[[Any], Any] = flags.together(
+    click.option('-q', '--quiet', is_flag=True, hidden=True, expose_value=False, callback=_set_quiet),
+    click.option('-v', '--verbosity', type=int, hidden=True, expose_value=False),
+)
+NAME = click.option(
+    '-n', '--name', default='', callback=lambda _c, _o, name: name or os.environ.get(NAME_VARIABLE) or DEFAULT_NAME,
+    help=f"The cluster's name. Default: ${NAME_VARIABLE}, or {DEFAULT_NAME}.",
+)  # fmt: skip
+KUBECONFIG = click.option(
+    '--kubeconfig', 'file', metavar='FILE', default='', help='The file to change. Default: $KUBECONFIG, ~/.kube/config.'
+)
+NODES = click.option('--nodes', multiple=True, callback=flags.listed, help='Only these nodes, with commas.')
+
+
+def _refuse_internal(_ctx: click.Context, _option: click.Parameter, given: bool) -> None:
+    if given:
+        raise CliError("--internal names an address in Docker's network, and these clusters have none")
+
+
+INTERNAL = click.option('--internal', is_flag=True, hidden=True, expose_value=False, callback=_refuse_internal)
+
+
+class _Command(Verb):
+    def __init__(self, *args: Any, callback: Callable[..., Any], **options: Any) -> None:
+        super().__init__(*args, callback=one_line_errors(callback), **options)
+        EVERYWHERE(self)
+
+
+class _Group(Commands):
+    """kind takes its global flags at every level."""
+
+    command_class, group_class = _Command, type
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        EVERYWHERE(self)
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, args if ctx.resilient_parsing else flags.for_click(ctx, args, until_word=True))
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] in ('build', 'completion'):
+            raise CliError(f"Kubeling's kind has no command `{args[0]}`; see docs/from-kind.md")
+        return super().resolve_command(ctx, args)
+
+
+@click.group('kind', cls=_Group)
+@click.version_option(VERSION, message='kind version %(version)s', help="Show kind's version and exit.")
+def command() -> None:
+    """The commands of kind, on clusters of Kubeling. All take `--quiet` and `--verbosity`."""
+
+
+create = command.group('create', help='Create a cluster.')(lambda: None)
+delete = command.group('delete', help='Delete clusters.')(lambda: None)
+export = command.group('export', help="Export a cluster's kubeconfig or logs.")(lambda: None)
+get = command.group('get', help='Print clusters, nodes or a kubeconfig.')(lambda: None)
+load = command.group('load', help="Load images into a cluster's nodes.")(lambda: None)
+
+
+@command.command()
+@click.argument('directory', type=DIRECTORY)
+def install(directory: Path) -> None:
+    """Write a program named kind into a directory. It never replaces another program."""
+    launchers.write(directory, {'kind': launchers.module('kctl', 'kind')}, Env.real())
+    say(str(directory.absolute() / 'kind'))
+
+
+@command.command()
+def version() -> None:
+    """Print the release of kind that these commands follow."""
+    machine = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
+    say(VERSION if _is_quiet() else f'kind v{VERSION} kubeling-{__version__} {sys.platform}/{machine}')
+
+
+@create.command('cluster')
+@click.option('-n', '--name', default='', help=f'The name. Default: ${NAME_VARIABLE}, that of --config, or kind.')
+@click.option('--config', 'source', metavar='FILE', default='', help="kind's configuration file; - is standard input.")
+@click.option('--image', default='', help='A node image, such as kindest/node:v1.35.0. Its tag selects the release.')
+@click.option('--retain', is_flag=True, help='Keep the data and logs of a cluster that fails to start.')
+@click.option('--wait', metavar='DURATION', default='0s', help='No effect: the command always waits for Ready nodes.')
+@KUBECONFIG
+@image_options
+@registry_options
+def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, retain: bool, **given: Any) -> None:
+    """Create a cluster with private addresses, and select its context."""
+    with imports.quickly():
+        from kctl.kind import config, plan  # noqa: PLC0415 — the other commands start sooner without these
+        from kctl.kind import create as creation  # noqa: PLC0415
+        from kctl.local.processes import in_a_fork  # noqa: PLC0415
+        from kctl.local.progress import Progress  # noqa: PLC0415
+
+    env = Env.real()
+    require_outside()
+    durations.seconds(wait)
+    text = sys.stdin.buffer.read(config.BYTES_MAX + 1) if source == '-' else source and files.read(Path(source))
+    read = config.parse(text if source else config.DEFAULT, 'standard input' if source == '-' else source)
+    name = name or os.environ.get(NAME_VARIABLE) or read.name or DEFAULT_NAME
+    data, target, defaults = clusters.data_of(name), kubeconfig.target(file), _user_defaults(env)
+    kubeconfig.check(target, data, env)
+    planned = plan.plan(read, name, image, _warn)
+    gates = [f'{gate}={str(state).lower()}' for gate, state in read.feature_gates.items()]
+    apis = [f'{api}={state}' for api, state in read.runtime_config.items()]
+    wish = in_a_fork(partial(nearest.wish, planned.release or defaults['kubernetes_version'], gates, apis, _warn))
+    options = {key: defaults.get(key) if value is None else value for key, value in given.items()}
+    options |= creation.options_of(planned, _warn)
+    _remark(f'Creating cluster "{name}" ...')
+    progress = Progress(env, quiet=_is_quiet())
+    layout = creation.create(data, planned, options, wish, env, progress=progress, retain=retain)
+    _select(target, layout, env)
+    where = f' --kubeconfig {shlex.quote(file)}' if file else ''
+    _remark(f'You can now use your cluster with:\n\nkubectl cluster-info --context {kubeconfig.context(data)}{where}')
+
+
+def _user_defaults(env: Env) -> dict[str, Any]:
+    """The options of `kctl cluster up` after the user's own defaults, such as a registry mirror."""
+    from kctl.local import configfile  # noqa: PLC0415
+    from kctl.verbs.cluster import up  # noqa: PLC0415
+
+    ctx = up.make_context('up', [])
+    return ctx.params | configfile.user_defaults(ctx, ctx.params, env)
+
+
+def _select(path: Path, layout: Layout, env: Env) -> None:
+    kubeconfig.merge(path, layout, env)
+    _remark(f'Set kubectl context to "{kubeconfig.context(layout.data)}"')
+
+
+@delete.command('cluster')
+@NAME
+@KUBECONFIG
+def delete_cluster(name: str, file: str) -> None:
+    """Delete a cluster, its volumes and its context. A cluster that does not exist is no error."""
+    _remark(f'Deleting cluster "{name}" ...')
+    _delete(name, file, Env.real())
+
+
+@delete.command('clusters')
+@click.argument('names', nargs=-1)
+@click.option('-A', '--all', 'all_', is_flag=True, help='Delete all clusters of `kctl kind`.')
+@KUBECONFIG
+def delete_clusters(names: Sequence[str], file: str, *, all_: bool) -> None:
+    """Delete several clusters."""
+    env = Env.real()
+    if not (names or all_):
+        raise CliError('no cluster names provided')
+    for name in (names := clusters.names(env) if all_ else names):
+        _delete(name, file, env)
+    _remark(f'Deleted clusters: {_quoted(names)}')
+
+
+def _delete(name: str, file: str, env: Env) -> None:
+    require_outside()
+    data = clusters.data_of(name)
+    nodes = Layout.load_or_default(data, env).node_names
+    clusters.delete(data, env)
+    if nodes:
+        _remark(f'Deleted nodes: {_quoted(nodes)}')
+    kubeconfig.remove(file, data, env)
+
+
+def _quoted(names: Sequence[str]) -> str:
+    return '[{}]'.format(' '.join(f'"{name}"' for name in names))
+
+
+@get.command('clusters')
+def get_clusters() -> None:
+    """Print the names of the clusters."""
+    env = Env.real()
+    for name in (names := clusters.names(env)):
+        say(name)
+        if stopped := clusters.why_stopped(Layout.load_or_default(clusters.data_of(name), env), env):
+            _warn(stopped)
+    if not names:
+        _remark('No kind clusters found.')
+
+
+@get.command('nodes')
+@NAME
+@click.option('-A', '--all-clusters', is_flag=True, help='The nodes of all clusters.')
+def get_nodes(name: str, *, all_clusters: bool) -> None:
+    """Print the names of a cluster's nodes."""
+    env = Env.real()
+    layouts = [Layout.load(clusters.data_of(one), env) for one in (clusters.names(env) if all_clusters else [name])]
+    if nodes := [layout.node_name(n + 1) for layout in layouts if layout for n in range(layout.nodes)]:
+        say('\n'.join(nodes))
+    else:
+        _remark('No kind nodes for any cluster.' if all_clusters else f'No kind nodes found for cluster "{name}".')
+
+
+@get.command('kubeconfig')
+@NAME
+@INTERNAL
+def get_kubeconfig(name: str) -> None:
+    """Print a cluster's kubeconfig."""
+    env = Env.real()
+    say(goyaml.dump(kubeconfig.document(clusters.find(name, env), env)))
+
+
+@export.command('kubeconfig')
+@NAME
+@KUBECONFIG
+@INTERNAL
+def export_kubeconfig(name: str, file: str) -> None:
+    """Add a cluster's context to your kubeconfig, and select it."""
+    env = Env.real()
+    _select(kubeconfig.target(file), clusters.find(name, env), env)
+
+
+@export.command('logs')
+@click.argument('directory', type=DIRECTORY, required=False)
+@NAME
+def export_logs(directory: Path | None, name: str) -> None:
+    """Copy the logs of components and pods to a directory, by default a new temporary one."""
+    layout = clusters.find(name, Env.real())
+    folder = directory or Path(tempfile.mkdtemp(prefix='kind-logs-'))
+    _remark(f'Exporting logs for cluster "{name}" to:')
+    say(str(folder))
+    clusters.export_logs(layout, folder)
+
+
+@contextlib.contextmanager
+def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_verbs.Node]]:
+    layout = clusters.find(name, env := Env.real())
+    if stopped := clusters.why_stopped(layout, env):
+        raise ClusterError(f'{stopped}.')
+    with contextlib.closing(Session(Flags(kubeconfig=str(layout.kubeconfig)))) as session:
+        try:
+            yield image_verbs.nodes_of(session, nodes)
+        except ImageError as e:
+            raise CliError(str(e)) from None
+
+
+@load.command('image-archive')
+@click.argument('archives', nargs=-1, required=True)
+@NAME
+@NODES
+def load_archives(archives: Sequence[str], name: str, nodes: Sequence[str]) -> None:
+    """Load the output of `docker save`, or an OCI layout."""
+    with _targets(name, nodes) as targets:
+        sys.exit(max(image_verbs.load_archive(archive, None, targets) for archive in archives))
+
+
+@load.command('docker-image')
+@click.argument('names', metavar='IMAGES...', nargs=-1, required=True)
+@NAME
+@NODES
+def load_images(names: Sequence[str], name: str, nodes: Sequence[str]) -> None:
+    """Load images of Docker or Podman."""
+    with _targets(name, nodes) as targets:
+        sys.exit(max(_load_image(image, targets) for image in dict.fromkeys(names)))
+
+
+def _load_image(image: str, nodes: Sequence[image_verbs.Node]) -> int:
+    full_name = str(parse(image))
+    if engine := images.engine_with(image):
+        _remark(f'Image: "{image}" comes from {engine}.')
+        with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:
+            images.save(engine, image, archive := Path(folder) / 'image.tar')
+            return image_verbs.load_archive(str(archive), full_name, nodes)  # Podman has named it localhost/…
+    if all(any(full_name in one['tags'] for one in node.http.get(node.path)['items']) for node in nodes):
+        _remark(f'Image: "{image}" found to be already present on all nodes.')
+        return 0
+    raise CliError(f'image: "{image}" not present locally: neither Docker nor Podman has it')
