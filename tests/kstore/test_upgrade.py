@@ -13,11 +13,13 @@ from typing import Any
 
 import lmdb
 import pytest
+from structlog.testing import capture_logs
 
 from kcore.env import Env
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Table
-from kstore.errors import Refused
+from kstore.errors import Refused, StoreError
+from kstore.model import Do
 from kstore.ops import backup
 from scripts.imports import ROOT
 from tests.kstore.conftest import LocalStores
@@ -137,6 +139,52 @@ async def test_members_of_both_formats_replicate_send_snapshots_and_read_each_ot
         assert await asyncio.to_thread(store.old('snapshot', 'restore', 'of-new', '--data-dir', 'in-old').wait) == 0
         with contextlib.closing(LmdbBackend(tmp_path / 'in-old' / 'state')) as restored:
             assert [key for key, _ in restored.scan(Table.KEYS, b'', None)] == [b'/0', b'/1', b'/2']
+
+
+@pytest.mark.needs('history', 'minutes')
+async def test_new_commands_wait_until_every_member_knows_them_and_then_the_earlier_release_is_refused(
+    env: Env, tmp_path: Path
+):
+    long, nested = b'/' + b'k' * 600, [[Do.TXN, [], [[Do.PUT, b'/nested', b'1']], []]]
+    async with mixed(env, tmp_path, 2) as store:
+        store.options = {'election_ticks': 80}  # so that only the test moves the leadership
+        store.start_old(1, '--election-ticks', '80')
+        await store.start(2)
+        client = await store.one(2)
+
+        async def refused(match: str) -> None:
+            for attempt in (client.put(long, b'1'), client.txn([], nested)):
+                with pytest.raises(StoreError, match=match):
+                    await attempt
+
+        await store.lead(1)
+        await refused('over the limit of 480|unknown operation')
+        await store.lead(2)
+        await refused('needs a release after 0.2.0 on every member, but member 1 is older')
+        await client.member_add(3, store.add(3))
+        store.start_old(3, '--join')
+        await (await store.one(3)).revision()
+        store.kill_old(1)
+        await store.start(1)
+        await store.lead(2)
+        await refused('member 3 is older')  # a learner
+        store.kill_old(3)
+        await store.start(3, join=True)
+        members = [await store.one(i) for i in store.addresses]
+        assert [await one.revision() for one in members] == [1, 1, 1]
+        await client.put(long, b'1')
+        await client.txn([], nested)
+        assert [(await one.range(b'/', b'0')).count for one in members] == [2, 2, 2]
+        assert len({await one.content_hash() for one in members}) == 1
+
+        await backup.save(client.snapshot(), tmp_path / 'of-new', env)
+        restoring = store.old('snapshot', 'restore', 'of-new', '--data-dir', 'in-old', stderr=subprocess.PIPE)
+        assert b'no backup of this version' in (await asyncio.to_thread(restoring.communicate))[1]
+        await client.member_add(4, store.add(4))
+        with capture_logs() as logs:
+            store.start_old(4, '--join')
+            await until(lambda: [line for line in logs if 'member 4 runs a release' in line.get('err', '')])
+        assert (await (await store.one(4)).status())['applied_index'] == 0
 
 
 @pytest.mark.needs('history', 'minutes')

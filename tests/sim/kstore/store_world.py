@@ -111,6 +111,8 @@ class StoreWorld:
             prompt = random.Random(f'prompt {seed}')
             for machine in self.machines:
                 machine.host.disk.prompt = prompt.random() < 0.5
+        self.level_2 = seed % 7 in (2, 3) and faults is None
+        """Whether the clients use long keys and nested transactions."""
         self.clients = 0
         self.changes: list[float] = []
         self.dark: list[float] = []
@@ -325,6 +327,8 @@ class StoreWorld:
             self.start(machine)
         until = loop.time() + seconds
         work = self.work = Workload(self.history, self.rng, until, self.pace, contended=self.contended)
+        if self.level_2:
+            work.use_level_2()
         async with contextlib.AsyncExitStack() as stack:
             clients = [await stack.enter_async_context(self.client(follow=n % 3 != 2)) for n in range(CLIENTS)]
             async with asyncio.TaskGroup() as group:

@@ -12,14 +12,25 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kstore.client import StoreClient
-from kstore.errors import BadRequest, Compacted, FutureRevision, LeaseNotFound, NoSpace, Stopped, StoreError, TooLarge
+from kstore.errors import (
+    BadRequest,
+    Compacted,
+    FutureRevision,
+    LeaseNotFound,
+    NoSpace,
+    Refused,
+    Stopped,
+    StoreError,
+    TooLarge,
+)
 from kstore.model import Do, Relation, Target, prefix_end
 from tests.sim.kstore.history import History, LeaseRun, Operation, WatchRun, plain
 
-CERTAIN = (LeaseNotFound, Compacted, FutureRevision, BadRequest, TooLarge, NoSpace)
+CERTAIN = (LeaseNotFound, Compacted, FutureRevision, BadRequest, TooLarge, NoSpace, Refused)
 """Errors after which nothing has been done; any other leaves the outcome open."""
 KEYS = [b'/k/%d' % n for n in range(6)]
 LEASED = [b'/l/%d' % n for n in range(4)]
+PADDING = b'.' * 600
 
 
 class Workload:
@@ -35,11 +46,17 @@ class Workload:
         """Mean seconds between two requests of one client."""
         self.contended = contended
         """Whether all clients swap the same key most of the time."""
+        self.names, self.leased, self.nested = KEYS, LEASED, False
         self.stop_watching = asyncio.Event()
         self._written = 0
         self._known: dict[bytes, int] = {}
         """Newest revision that some client saw of a key."""
         self.open: list[WatchRun] = []
+
+    def use_level_2(self) -> None:
+        """Make every second key too long for the first level of the store, and nest the writes of transactions."""
+        self.names, self.leased = ([key + PADDING * (n % 2) for n, key in enumerate(keys)] for keys in (KEYS, LEASED))
+        self.nested = True
 
     def _value(self, name: str) -> bytes:
         self._written += 1
@@ -70,7 +87,7 @@ class Workload:
             actions += [self._cas] * 14
         while not self._over():
             await asyncio.sleep(rng.expovariate(1 / self.pace))
-            await rng.choice(actions)(name, client, rng.choice(KEYS[:1] if self.contended else KEYS))
+            await rng.choice(actions)(name, client, rng.choice(self.names[:1] if self.contended else self.names))
 
     def _saw(self, key: bytes, revision: int) -> None:
         self._known[key] = revision
@@ -114,15 +131,18 @@ class Workload:
     async def _txn(self, name: str, client: StoreClient, key: bytes) -> None:
         """Send a transaction: if one key is as last seen, write it, and write or delete another."""
         rng, value = self.rng, self._value(name)
-        other = rng.choice([k for k in KEYS if k != key])
+        other = rng.choice([k for k in self.names if k != key])
         second = ('delete', other) if rng.random() < 0.4 else ('put', other, value)
         writes: tuple[tuple[Any, ...], ...] = (('put', key, value), second)
         compares = ((key, self._known.get(key, 0)),)
         op = self.history.begin(name, 'txn', compares, writes)
-        done = client.txn(
-            [[k, None, int(Target.MOD), int(Relation.EQUAL), mod] for k, mod in compares],
-            [[int(Do.PUT), w[1], w[2], 0] if w[0] == 'put' else [int(Do.DELETE), w[1], None, 0] for w in writes],
-        )
+        conditions = [[k, None, int(Target.MOD), int(Relation.EQUAL), mod] for k, mod in compares]
+        steps: list[Any] = [
+            [int(Do.PUT), w[1], w[2], 0] if w[0] == 'put' else [int(Do.DELETE), w[1], None, 0] for w in writes
+        ]
+        if self.nested:  # the inner compare sees the key as it was before the first write
+            steps[1] = [int(Do.TXN), conditions, [steps[1]], []]
+        done = client.txn(conditions, steps)
         reply = await self._do(op, done, lambda r: (r.revision, r.succeeded))
         if reply is not None and reply.succeeded:
             self._saw(key, reply.revision)
@@ -187,7 +207,7 @@ class Workload:
         return True
 
     async def _put_leased(self, name: str, client: StoreClient, lease: int) -> None:
-        key, value = self.rng.choice(LEASED), self._value(name)
+        key, value = self.rng.choice(self.leased), self._value(name)
         op = self.history.begin(name, 'put', key, value, lease)
         await self._do(op, client.put(key, value, lease=lease), lambda r: r.revision)
 
@@ -206,7 +226,9 @@ class Workload:
 
     async def _open(self, name: str, client: StoreClient) -> WatchRun:
         rng = self.rng
-        start, end = rng.choice([(b'/', prefix_end(b'/')), (b'/k/', prefix_end(b'/k/')), (rng.choice(KEYS), None)])
+        start, end = rng.choice(
+            [(b'/', prefix_end(b'/')), (b'/k/', prefix_end(b'/k/')), (rng.choice(self.names), None)]
+        )
         asked = 0
         if rng.random() < 0.6:
             with contextlib.suppress(StoreError):
