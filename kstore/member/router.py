@@ -16,10 +16,12 @@ from kstore.member.leader import Leader
 from kstore.member.tickets import Respond, Ticket, Tickets
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
-from kstore.wire import failure
+from kstore.wire import Op, failure
 
 SWEEP_S = 0.05
 """Interval at which waiting requests are retried and their deadlines checked."""
+_NOT_TRIED = (NoLeader.code, Overloaded.code)
+"""Errors that tell a client that its write was not applied. After an attempt with an unknown outcome they could lie."""
 
 
 class Router:
@@ -93,10 +95,11 @@ class Router:
         found = self._forwarded.pop(number, None)
         if found is None:
             return
-        if result and result[0] == NotLeader.code:
-            self._tickets.retry(found[1], uncertain=False)
+        ticket, code = found[1], result[0] if result else 0
+        if code == NotLeader.code or (ticket.uncertain and code in _NOT_TRIED):
+            self._tickets.retry(ticket, uncertain=False)
         else:
-            self._tickets.finish(found[1], result)
+            self._tickets.finish(ticket, result)
 
     def peer_lost(self, peer: int) -> None:
         """Retry the tickets that were forwarded to `peer`. Their outcome is unknown."""
@@ -117,7 +120,7 @@ class Router:
     def sweep(self) -> None:
         """Retry waiting requests and fail overdue ones. Also called at each change of leader."""
         now = self._clock.monotonic()
-        self._leave_removed()
+        self._leave_former_leaders()
         waiting, self._tickets.waiting = self._tickets.waiting, []
         for ticket in waiting:
             if ticket.deadline > now:
@@ -130,12 +133,20 @@ class Router:
             self._expire(self._forwarded.pop(number)[1], Timeout('the leader did not answer in time'))
         self._barrier.sweep(now)
 
-    def _leave_removed(self) -> None:
-        """Take tickets back from a leader that has been removed. It hears of no successor to pass them on to."""
+    def _leave_former_leaders(self) -> None:
+        """Take tickets back from a leader that was replaced. It may be paused, cut off or removed, and never answer.
+
+        An administrative request is not safe to repeat, so it stays with a former leader that still votes.
+        """
         leader = self._node.leader_id
-        if leader and (former := {target for target, _ in self._forwarded.values()} - {leader}):
-            for peer in sorted(former.difference(self._node.status().conf.voters)):
-                self.peer_lost(peer)
+        if not leader or not (stale := [n for n, (target, _) in self._forwarded.items() if target != leader]):
+            return
+        voters = self._node.status().conf.voters
+        for number in stale:
+            target, ticket = self._forwarded[number]
+            if ticket.op != Op.ADMIN or target not in voters:
+                del self._forwarded[number]
+                self._tickets.retry(ticket, uncertain=True)
 
     def _expire(self, ticket: Ticket, error: StoreError) -> None:
         self.failed += 1
