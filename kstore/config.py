@@ -64,6 +64,9 @@ class StoreConfig(Config):
     hash_check_s: int = Field(
         600, ge=0, description='How often a member verifies its tables and compares them with the leader; 0: never.'
     )
+    watch_progress_s: float = Field(
+        600.0, ge=0.1, description="Interval of progress notifications to idle watches of etcd's clients."
+    )
     trace_ms: float = Field(
         0.0, ge=0, description='Log the timing of each write that takes longer at the leader; 0: off.'
     )

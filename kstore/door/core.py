@@ -9,8 +9,12 @@ from typing import Any
 from kcore import etcd
 from kcore.env import Env
 from kcore.etcd import messages as pb
+from kcore.network.grpc.calls import Call
 from kcore.tasks import start_detached
+from kstore.command import Action
 from kstore.door.callers import Callers
+from kstore.door.proposer import Proposer, outcome
+from kstore.errors import StoreError
 from kstore.member.member import Member
 from kstore.wire import cluster_id
 
@@ -30,6 +34,9 @@ class Door:
         self.cluster_id, self.member_id = cluster_id(member.config.cluster), member.config.id
         self.callers = Callers(member.config, member.fsm, env.clock)
         self.caller = self.callers.of
+        self.proposer = Proposer(member.router, env.clock, env.rng, member.config.request_timeout_s)
+        self.acknowledged = 0
+        """The newest revision of an answered write. A follower answers before it has applied the write itself."""
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._closers: list[Callable[[], object]] = []
         self._last_header = (0, 0), b''
@@ -56,6 +63,31 @@ class Door:
         task.add_done_callback(self._tasks.pop)
         return task
 
+    def serve(self, call: Call, handling: Coroutine[Any, Any, Any]) -> None:
+        """Run a coroutine until the call closes. Its result is the reply, and None ends a stream of responses."""
+        task = self.start('call', _await(call, handling))
+        task.add_done_callback(lambda _: handling.close())  # it may be cancelled before its first step
+        call.when_closed(task.cancel)
+
+    async def write(self, call: Call, action: Action, *arguments: Any) -> Any:
+        """Replicate a command for the client of a call, and return its result. Raises StoreError."""
+        done: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        caller = self.caller(call)
+        self.proposer.propose(action, arguments, lambda r: None if done.done() else done.set_result(r), caller)
+        return outcome(await done)
+
+    def acknowledge(self, revision: int) -> pb.ResponseHeader:
+        """The header of the response to a write."""
+        self.acknowledged = max(self.acknowledged, revision)
+        return self.header(revision)
+
+    async def up_to_date(self) -> None:
+        """Wait until this member has applied every write that was acknowledged so far. Raises NoLeader."""
+        passed: asyncio.Future[StoreError | None] = asyncio.get_running_loop().create_future()
+        self.member.barrier.read(lambda error: None if passed.done() else passed.set_result(error))
+        if error := await passed:
+            raise error
+
     def when_closed(self, callback: Callable[[], object]) -> None:
         self._closers.append(callback)
 
@@ -64,3 +96,17 @@ class Door:
             task.cancel()
         while self._closers:
             self._closers.pop()()
+
+
+async def _await(call: Call, handling: Coroutine[Any, Any, Any]) -> None:
+    try:
+        if (result := await handling) is None:
+            call.end()
+        else:
+            reply(call, result)
+    except Exception as e:
+        call.end(e)
+
+
+def reply(call: Call, result: Any) -> None:
+    call.reply(result if isinstance(result, bytes) else result.SerializeToString())

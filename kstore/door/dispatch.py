@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Coroutine, Mapping
+from collections.abc import Mapping
 from functools import partial
 from types import CoroutineType
 from typing import Any
@@ -18,7 +18,7 @@ from kcore.etcd import errors
 from kcore.etcd.methods import METHODS, Method
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
-from kstore.door.core import Door, Handler
+from kstore.door.core import Door, Handler, reply
 
 ENVELOPE_BYTES = 17
 """What etcd adds to a write before it compares the size with its limit."""
@@ -120,11 +120,9 @@ class Dispatcher:
             raise errors.NOT_SUPPORTED_FOR_LEARNER()
         result = handler(call, request)
         if isinstance(result, CoroutineType):
-            task = self._door.start('call', _await(call, result))
-            task.add_done_callback(lambda _: result.close())  # it may be cancelled before its first step
-            call.when_closed(task.cancel)
+            self._door.serve(call, result)
         elif result is not None:
-            _reply(call, result)
+            reply(call, result)
 
     def _closed(self, method: Method, call: Call) -> None:
         self.handled[method.name, call.code] += 1
@@ -153,17 +151,3 @@ def _decode(method: Method, message: bytes) -> Any:
         return method.request.FromString(message)
     except DecodeError as e:
         raise GrpcError(Code.INTERNAL, f'grpc: error unmarshalling request: {e}') from None
-
-
-async def _await(call: Call, handling: Coroutine[Any, Any, Any]) -> None:
-    try:
-        if (result := await handling) is None:
-            call.end()
-        else:
-            _reply(call, result)
-    except Exception as e:
-        call.end(e)
-
-
-def _reply(call: Call, result: Any) -> None:
-    call.reply(result if isinstance(result, bytes) else result.SerializeToString())

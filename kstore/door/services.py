@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from kcore.etcd import messages as pb
-from kcore.network.grpc.calls import Call
+from kstore.door.concurrency import Concurrency
 from kstore.door.core import Door, Handler
+from kstore.door.kv import KeyValues
+from kstore.door.lease import Leases
+from kstore.door.watch import WatchStream
+from kstore.door.watchers import Watchers
 
 
 def handlers(door: Door) -> dict[str, Handler]:
-    def leases(call: Call, request: pb.LeaseLeasesRequest) -> pb.LeaseLeasesResponse:
-        found = [{'ID': lease.id} for lease in door.member.store.leases.all()]
-        return pb.LeaseLeasesResponse(header=door.header(), leases=found)
-
+    watchers = Watchers(door)
     return {
-        'Lease/LeaseLeases': leases,
+        **KeyValues(door).handlers(),
+        'Watch/Watch': lambda call: WatchStream(door, watchers, call).take,
+        **Leases(door).handlers(),
+        **Concurrency(door, watchers).handlers(),
     }

@@ -67,6 +67,11 @@ class Change:
     def is_put(self) -> bool:
         return self.record[12] == 1
 
+    @property
+    def key_value(self) -> bytes:
+        """The packed key-value. That of a deletion has only the key and the revision."""
+        return self.record[_HEAD:]
+
 
 class RangeResult(NamedTuple):
     revision: int

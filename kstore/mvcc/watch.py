@@ -1,7 +1,7 @@
 """Distributes changes to watches. Watches of the same scope share a feed, whose events are encoded once.
 
-A *feed* is a range of keys with flags. Every watch of the same range and flags, on any connection, is served by the
-same feed once it has caught up with the present: the events of a batch are encoded once, as a whole frame, and
+A *feed* is a range of keys with flags, in one protocol's encoding. Every such watch, on any connection, is served by
+the same feed once it has caught up with the present: the events of a batch are encoded once, as a whole frame, and
 delivering them costs a listener one append of shared bytes. Watches in the past read `history` until they reach the
 present.
 
@@ -15,10 +15,10 @@ look-up is one bisection however many feeds there are.
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from kstore.errors import Compacted
 from kstore.model import NO_END, WatchFlag
@@ -39,12 +39,24 @@ _NIL = b'\xc0'
 _PREV_KV, _NO_PUT, _NO_DELETE = int(WatchFlag.PREV_KV), int(WatchFlag.NO_PUT), int(WatchFlag.NO_DELETE)
 
 
+class Encoding:
+    """How events are written for listeners. This is the store's own protocol; the etcd door has a subclass."""
+
+    def event(self, store: Store, change: Change, flags: int) -> bytes:
+        return encode_event(store, change, flags)
+
+    def batch(self, feed: int, events: list[bytes], revision: int) -> Any:
+        """What the listeners of a feed get for its events up to `revision`."""
+        return encode_frames(feed_head(feed), events, revision)
+
+
 class Scope(NamedTuple):
     """What a feed covers; equal scopes share a feed."""
 
     key: bytes
     end: bytes | None
     flags: int
+    encoding: Encoding = Encoding()
 
     def covers(self, key: bytes) -> bool:
         if self.end is None:
@@ -58,7 +70,7 @@ class Scope(NamedTuple):
 class Listener(Protocol):
     """A connection's subscription to a feed."""
 
-    def deliver(self, frames: bytes, first: int) -> None:
+    def deliver(self, frames: Any, first: int, /) -> None:
         """Append shared frames whose oldest revision is `first`; must not block, may choose to read history later."""
 
 
@@ -108,8 +120,10 @@ class Hub:
         self._feeds: dict[Scope, Feed] = {}
         self._next_id = 1
         self._cuts: list[bytes] = []
-        self._pieces: list[tuple[Feed, ...]] = []
+        self._pieces: list[list[Feed]] = []
         self._exact: dict[bytes, list[Feed]] = {}
+        self._ranges: dict[Feed, bytes] = {}
+        """The feeds of more than one key, each with its end."""
         self._stale = False
         self.published = store.revision
         """Everything up to this revision has been given to the feeds."""
@@ -119,6 +133,8 @@ class Hub:
         """Open watches of all connections."""
         self.events = 0
         """Events handed to listeners, for metrics."""
+        self.on_restart: Callable[[int], None] = lambda served: None
+        """Called with the result of `restart`, for the watches of the etcd door."""
 
     def __len__(self) -> int:
         return len(self._feeds)
@@ -132,15 +148,22 @@ class Hub:
         if feed is None:
             feed = self._feeds[scope] = Feed(self._next_id, scope)
             self._next_id += 1
-            self._stale = True
+            if scope.end is None:
+                self._exact.setdefault(scope.key, []).append(feed)
+            else:
+                self._ranges[feed], self._stale = scope.end, True
         feed.listeners[listener] = None
         return feed
 
     def leave(self, feed: Feed, listener: Listener) -> None:
         del feed.listeners[listener]
-        if not feed.listeners:
-            del self._feeds[feed.scope]
+        if feed.listeners:
+            return
+        del self._feeds[feed.scope]
+        if self._ranges.pop(feed, None) is not None:
             self._stale = True
+        elif others := [other for other in self._exact.pop(feed.scope.key) if other is not feed]:
+            self._exact[feed.scope.key] = others
 
     def feeds_of(self, key: bytes) -> Sequence[Feed]:
         if self._stale:
@@ -157,11 +180,11 @@ class Hub:
             return
         touched: dict[Feed, None] = {}
         for change in changes:
-            encoded = [b'', b'']  # without and with the previous version
+            encoded: dict[tuple[Encoding, int], bytes] = {}
             for feed in self.feeds_of(change.key):
                 if feed.scope.wants(change):
-                    form = feed.scope.flags & _PREV_KV
-                    event = encoded[form] = encoded[form] or encode_event(self._store, change, form)
+                    encoding, flags = form = feed.scope.encoding, feed.scope.flags & _PREV_KV
+                    event = encoded[form] = encoded.get(form) or encoding.event(self._store, change, flags)
                     if not feed.pending:
                         feed.first = change.revision
                     feed.pending.append(event)
@@ -187,6 +210,7 @@ class Hub:
         for feed in tuple(self._feeds.values()):
             self._send(feed)
         served, self.published = self.published, self._store.revision
+        self.on_restart(served)
         return served
 
     def _send_and_rest(self, feed: Feed) -> None:
@@ -200,7 +224,7 @@ class Hub:
         if not feed.pending:
             return
         events, feed.pending, feed.pending_bytes = feed.pending, [], 0
-        frames = encode_frames(feed_head(feed.id), events, self.published)
+        frames = feed.scope.encoding.batch(feed.id, events, self.published)
         feed.progress = self.published
         self.events += len(events) * len(feed.listeners)
         for listener in tuple(feed.listeners):
@@ -236,16 +260,12 @@ class Hub:
 
     def _rebuild(self) -> None:
         self._stale = False
-        self._exact = {}
-        ranges = []
-        for feed in self._feeds.values():
-            if feed.scope.end is None:
-                self._exact.setdefault(feed.scope.key, []).append(feed)
-            else:
-                ranges.append(feed)
-        ends = {f.scope.end for f in ranges if f.scope.end is not None and f.scope.end != NO_END}
-        self._cuts = sorted({f.scope.key for f in ranges} | ends)
-        self._pieces = [tuple(f for f in ranges if f.scope.covers(cut)) for cut in self._cuts]
+        self._cuts = sorted({feed.scope.key for feed in self._ranges} | (set(self._ranges.values()) - {NO_END}))
+        self._pieces = [[] for _ in self._cuts]
+        for feed, end in self._ranges.items():
+            stop = len(self._cuts) if end == NO_END else bisect_left(self._cuts, end)
+            for piece in self._pieces[bisect_left(self._cuts, feed.scope.key) : stop]:
+                piece.append(feed)
 
 
 def feed_head(feed: int) -> bytes:

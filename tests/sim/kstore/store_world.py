@@ -20,6 +20,7 @@ from kcore.sim import Host, World
 from kcore.sim.disk import LATENCY_S
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
+from kstore.door.entrance import Entrance
 from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.member.member import Member
@@ -159,6 +160,7 @@ class StoreWorld:
         self.ledger.attach(machine.id, member.fsm)
         self.ledger.stands(machine.id, member.fsm)
         member.node.on_leader_change(lambda leader, term: self._led(machine.id, leader, term))
+        member.guests = Entrance(member, env)
         machine.member = member
         server = await env.net.listen(member.connection, machine.host.name, PORT)
         try:

@@ -1,0 +1,132 @@
+"""The door's write path: each write is applied at most once, also across a change of leader.
+
+etcd's clients number no requests, so the door numbers them, in a session of its own (see kstore.state.session). The
+router can then repeat a write whose outcome is unknown, where etcd answers with an error.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import msgpack
+
+from kcore.env import Clock
+from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, too_large
+from kstore.errors import OK, NoLeader, Outdated, Overloaded, SessionExpired, Timeout, from_wire
+from kstore.member.router import Router
+from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, Respond
+from kstore.state.session import SESSION_RESULTS_MAX
+from kstore.wire import Op, failure, split_result
+
+WINDOW = SESSION_RESULTS_MAX // 2 - 1
+"""How far a session's numbers may run ahead of its oldest unanswered write. Further writes get a new session."""
+_UNSETTLED = (NoLeader.code, Timeout.code, SessionExpired.code)
+
+
+@dataclass(slots=True)
+class _Write:
+    command: bytes
+    respond: Respond
+    guard: bytes | None
+    since: float
+
+
+@dataclass(slots=True)
+class _Session:
+    id: int
+    sequence: int = 0
+    unanswered: dict[int, None] = field(default_factory=dict)
+    known: bool = False
+    """Whether the state machine has the session. It refuses a retry in a session that it does not know."""
+    held: list[_Write] = field(default_factory=list)
+    """The writes that wait until the session is known."""
+
+
+class Proposer:
+    """Sends the commands of one member's door to the leader."""
+
+    def __init__(self, router: Router, clock: Clock, rng: random.Random, timeout_s: float) -> None:
+        self._router, self._now, self._rng, self._timeout_s = router, clock.monotonic, rng, timeout_s
+        self._session = self._new_session()
+        self._held = self._held_bytes = 0
+
+    def propose(
+        self, action: Action, arguments: Sequence[Any], respond: Respond, caller: Caller | None,
+        guard: bytes | None = None, *, is_resent: bool = False,
+    ) -> None:  # fmt: skip
+        """Replicate a command, and call `respond` once with its packed result.
+
+        `guard` is the key of a compare-and-swap (see kstore.member.contention). After the errors Timeout and
+        SessionExpired the outcome is unknown; after any other the command has changed nothing.
+        """
+        session = self._session
+        acked = next(iter(session.unanswered), session.sequence + 1)
+        if session.sequence - acked >= WINDOW:
+            session, acked = self._new_session(), 1
+            self._session = session
+        sequence = session.sequence + 1
+        command = Command(action, arguments, session.id, sequence, acked, caller=caller).encode()
+        session.sequence = sequence
+        session.unanswered[sequence] = None
+
+        def answered(result: bytes) -> None:
+            del session.unanswered[sequence]
+            if result[0] == Outdated.code and not is_resent:  # the store's level has been raised for it
+                self.propose(action, arguments, respond, caller, guard, is_resent=True)
+            else:
+                respond(result)
+
+        if len(command) > COMMAND_BYTES_MAX:
+            answered(failure(too_large(command)))
+        elif session.known:
+            self._submit(command, answered, guard)
+        else:
+            self._hold(session, _Write(command, answered, guard, self._now()))
+
+    def _new_session(self) -> _Session:
+        return _Session(self._rng.getrandbits(63) + 1)
+
+    def _submit(self, command: bytes, respond: Respond, guard: bytes | None = None) -> None:
+        try:
+            self._router.submit(Op.WRITE, command, respond, guard)
+        except Overloaded as e:
+            respond(failure(e))
+
+    def _hold(self, session: _Session, write: _Write) -> None:
+        if self._held >= ORDINARY_INFLIGHT_MAX or self._held_bytes + len(write.command) > INFLIGHT_BYTES_MAX:
+            write.respond(failure(Overloaded('too many writes wait for a leader')))
+            return
+        self._held += 1
+        self._held_bytes += len(write.command)
+        session.held.append(write)
+        if len(session.held) == 1:
+            self._open(session)
+
+    def _open(self, session: _Session) -> None:
+        self._submit(Command(Action.NOTHING, client=session.id).encode(), lambda result: self._opened(session, result))
+
+    def _opened(self, session: _Session, result: bytes) -> None:
+        """Release the held writes. If the session could not be opened, those that have time left try again."""
+        session.known = result[0] == OK
+        held, session.held = session.held, []
+        self._held -= len(held)
+        self._held_bytes -= sum(len(write.command) for write in held)
+        for write in held:
+            if session.known:
+                self._submit(write.command, write.respond, write.guard)
+            elif result[0] not in _UNSETTLED:
+                write.respond(result)
+            elif self._now() - write.since < self._timeout_s:
+                self._hold(session, write)
+            else:
+                write.respond(failure(NoLeader('no leader was elected in time')))
+
+
+def outcome(result: bytes) -> Any:
+    """The body of a packed result. Raises the StoreError that it holds."""
+    if result[0] != OK:
+        raise from_wire(*split_result(result))
+    return msgpack.unpackb(result[1:])  # a member has made it, so its arrays may have any length

@@ -1,0 +1,138 @@
+"""Translates etcd's key-value requests into the store's, and the store's results into etcd's responses.
+
+A request is checked as etcd checks it, and in the same order. Source: etcd's server/etcdserver/api/v3rpc/key.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from kcore.etcd import errors
+from kcore.etcd import messages as pb
+from kcore.network.grpc.status import Code, GrpcError
+from kstore.model import Do, PutFlag, RangeFlag, RangeQuery, SortOrder, SortTarget
+from kstore.mvcc.txn import TXN_OPS_MAX
+
+_PUT, _DELETE, _RANGE, _TXN = map(int, (Do.PUT, Do.DELETE, Do.RANGE, Do.TXN))
+_PREV_KV, _IGNORE_VALUE, _IGNORE_LEASE = map(int, (PutFlag.PREV_KV, PutFlag.IGNORE_VALUE, PutFlag.IGNORE_LEASE))
+_COUNT_ONLY, _KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)
+_TARGETS, _ORDERS = frozenset(SortTarget), frozenset(SortOrder)
+_OPERANDS = dict(enumerate(('version', 'create_revision', 'mod_revision', 'value', 'lease')))
+"""The field of a compare that holds the operand, by target. Targets and relations have etcd's numbers in the store."""
+_PLAIN = RangeQuery(b'')[1:]
+
+Transaction = tuple[list[Any], list[Any], list[Any]]
+"""The compares of a transaction and its two branches."""
+
+
+# -- requests. All raise GrpcError -----------------------------------------------------------------------------------
+
+
+def query(request: pb.RangeRequest) -> RangeQuery:
+    if not (key := request.key):
+        raise errors.EMPTY_KEY()
+    if request.sort_target not in _TARGETS or request.sort_order not in _ORDERS:
+        raise GrpcError(Code.INVALID_ARGUMENT, 'etcdserver: invalid sort option')
+    return RangeQuery(
+        key, request.range_end or None, max(request.limit, 0), max(request.revision, 0),
+        request.count_only * _COUNT_ONLY | request.keys_only * _KEYS_ONLY, request.sort_target, request.sort_order,
+        request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision,
+    )  # fmt: skip
+
+
+def put(request: pb.PutRequest) -> tuple[Any, ...]:
+    key, value, lease, flags = request.key, request.value, request.lease, request.prev_kv * _PREV_KV
+    if not key:
+        raise errors.EMPTY_KEY()
+    if request.ignore_value:
+        if value:
+            raise errors.VALUE_PROVIDED()
+        flags |= _IGNORE_VALUE
+    if request.ignore_lease:
+        if lease:
+            raise errors.LEASE_PROVIDED()
+        flags |= _IGNORE_LEASE
+    return (key, value, lease, flags) if flags else (key, value, lease)
+
+
+def delete(request: pb.DeleteRangeRequest) -> tuple[Any, ...]:
+    if not request.key:
+        raise errors.EMPTY_KEY()
+    return request.key, request.range_end or None, request.prev_kv * _PREV_KV
+
+
+def transaction(request: pb.TxnRequest, room: int = TXN_OPS_MAX) -> Transaction:
+    """`room` is the number of operations that the enclosing transactions have left."""
+    room -= max(len(request.compare), len(request.success), len(request.failure))
+    if room < 0:
+        raise errors.TOO_MANY_OPS()
+    compares = [_compare(compare) for compare in request.compare]
+    return compares, [_operation(op, room) for op in request.success], [_operation(op, room) for op in request.failure]
+
+
+def _compare(compare: pb.Compare) -> list[Any]:
+    if not compare.key:
+        raise errors.EMPTY_KEY()
+    operand = getattr(compare, _OPERANDS.get(compare.target, 'version'))
+    return [compare.key, compare.range_end or None, compare.target, compare.result, operand]
+
+
+def _operation(op: pb.RequestOp, room: int) -> list[Any]:
+    """A put or a range has no trailing defaults, so that the state machine recognises a compare-and-swap."""
+    match op.WhichOneof('request'):
+        case 'request_put':
+            return [_PUT, *put(op.request_put)]
+        case 'request_range':
+            read = query(op.request_range)
+            return [_RANGE, read.key] if read[1:] == _PLAIN else [_RANGE, *read]
+        case 'request_delete_range':
+            return [_DELETE, *delete(op.request_delete_range)]
+        case 'request_txn':
+            return [_TXN, *transaction(op.request_txn, room)]
+    raise errors.KEY_NOT_FOUND()
+
+
+# -- responses, without their outermost header -----------------------------------------------------------------------
+
+
+def key_value(raw: Sequence[Any]) -> pb.KeyValue:
+    key, value, create, mod, version, lease = raw
+    return pb.KeyValue(key=key, value=value, create_revision=create, mod_revision=mod, version=version, lease=lease)
+
+
+def add_key_values(field: Any, kvs: Iterable[Sequence[Any]]) -> None:
+    """Append to a repeated field."""
+    add = field.add
+    for key, value, create, mod, version, lease in kvs:
+        add(key=key, value=value, create_revision=create, mod_revision=mod, version=version, lease=lease)
+
+
+def fill_put(response: pb.PutResponse, result: Sequence[Any]) -> pb.PutResponse:
+    if result[1] is not None:
+        response.prev_kv.CopyFrom(key_value(result[1]))
+    return response
+
+
+def fill_delete(response: pb.DeleteRangeResponse, result: Sequence[Any]) -> pb.DeleteRangeResponse:
+    response.deleted = result[1]
+    add_key_values(response.prev_kvs, result[2])
+    return response
+
+
+def fill_txn(response: pb.TxnResponse, asked: Sequence[Any], result: Sequence[Any]) -> pb.TxnResponse:
+    """`asked` is the Transaction. The header of an operation has only a revision, and that of a nested one nothing."""
+    _, response.succeeded, results = result
+    for op, done in zip(asked[1 if response.succeeded else 2], results, strict=True):
+        one = response.responses.add()
+        if op[0] == _PUT:
+            fill_put(one.response_put, done).header.revision = done[0]
+        elif op[0] == _DELETE:
+            fill_delete(one.response_delete_range, done).header.revision = done[0]
+        elif op[0] == _TXN:
+            fill_txn(one.response_txn, op[1:], done).header.SetInParent()
+        else:
+            found = one.response_range
+            found.header.revision, found.count, found.more = done[:3]
+            add_key_values(found.kvs, done[3])
+    return response

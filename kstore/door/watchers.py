@@ -1,0 +1,264 @@
+"""The watchers of etcd's clients: each gets every event from its first revision on, once and in order.
+
+A watcher listens to a feed of the hub (see kstore.mvcc.watch), whose events are encoded once for all watchers. Nothing
+is buffered for a client that does not read: its watchers note where they fell behind, and read history from there when
+it reads again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterator
+from functools import cached_property, partial
+from itertools import groupby
+from typing import Protocol
+
+import msgpack
+
+from kcore.etcd import messages as pb
+from kstore.door import translation
+from kstore.door.core import Door
+from kstore.errors import Compacted, Corrupt
+from kstore.model import WatchFlag
+from kstore.mvcc.store import Change, Store
+from kstore.mvcc.watch import FRAGMENT_BYTES, Encoding, Feed, Scope
+
+_PREV_KV = int(WatchFlag.PREV_KV)
+_READ_COST = 20
+"""The cost of starting to read history, in revisions read."""
+
+
+class Batch:
+    """The events of whole revisions, as watch responses that lack only the watch id."""
+
+    def __init__(self, door: Door, events: list[bytes], revision: int) -> None:
+        self._door, self._events, self._revision = door, events, revision
+        self._is_small = sum(map(len, events)) <= FRAGMENT_BYTES
+
+    @cached_property
+    def responses(self) -> list[bytes]:
+        """Large batches are split between revisions, because many clients refuse a message of over 4 MiB."""
+        return [self._door.header_field(revision) + b''.join(events) for revision, events in self._parts()]
+
+    @cached_property
+    def fragments(self) -> list[bytes]:
+        """The responses for a client that accepts fragments: a large revision is split too."""
+        more = pb.WatchResponse(fragment=True).SerializeToString()
+        found = []
+        for revision, events in self._parts():
+            header = self._door.header_field(revision)
+            *first, last = _bundles([event] for event in events)
+            found += [*(header + more + b''.join(bundle) for bundle in first), header + b''.join(last)]
+        return found
+
+    def _parts(self) -> list[tuple[int, list[bytes]]]:
+        if self._is_small:
+            return [(self._revision, self._events)]
+        *first, last = _bundles(list(events) for _, events in groupby(self._events, _revision_of))
+        return [*((_revision_of(events[-1]), events) for events in first), (self._revision, last)]
+
+
+def _revision_of(event: bytes) -> int:
+    return int(pb.WatchResponse.FromString(event).events[0].kv.mod_revision)
+
+
+def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
+    """Join groups of events to bundles of at most FRAGMENT_BYTES. A larger group is a bundle by itself."""
+    bundle: list[bytes] = []
+    size = 0
+    for group in groups:
+        more = sum(map(len, group))
+        if bundle and size + more > FRAGMENT_BYTES:
+            yield bundle
+            bundle, size = [], 0
+        bundle += group
+        size += more
+    yield bundle
+
+
+class _Protobuf(Encoding):
+    """An event is an encoded `events` field of a WatchResponse."""
+
+    def __init__(self, door: Door) -> None:
+        self._door = door
+
+    def event(self, store: Store, change: Change, flags: int) -> bytes:
+        response = pb.WatchResponse()
+        event = response.events.add(kv=translation.key_value(msgpack.unpackb(change.key_value)))
+        if not change.is_put:
+            event.type = pb.Event.DELETE
+        if flags & _PREV_KV and (previous := store.previous(change)):
+            event.prev_kv.CopyFrom(translation.key_value(msgpack.unpackb(previous)))
+        return bytes(response.SerializeToString())
+
+    def batch(self, feed: int, events: list[bytes], revision: int) -> Batch:
+        return Batch(self._door, events, revision)
+
+
+class Outlet(Protocol):
+    """What a watcher needs of a call."""
+
+    @property
+    def writable(self) -> bool: ...
+
+    def send(self, message: bytes) -> None: ...
+
+    def when_writable(self, callback: Callable[[], object]) -> None: ...
+
+
+class Watcher:
+    """One watch. It must be closed."""
+
+    def __init__(self, watchers: Watchers, outlet: Outlet, scope: Scope, start: int, watch_id: int = 0) -> None:
+        self._watchers, self.outlet, self.scope, self.start = watchers, outlet, scope, start
+        self._id_field: bytes = pb.WatchResponse(watch_id=watch_id).SerializeToString()
+        self.accepts_fragments = False
+        self.is_quiet = True
+        """Cleared whenever events are sent."""
+        self.behind = 0
+        """The first revision that must be read from history; 0 while the feed serves this watcher."""
+        self.on_settled: Callable[[], None] = lambda: None
+        """Called when the watcher has caught up, or when it was closed because its next revision is compacted."""
+        self.compacted = 0
+        """In the second case, the oldest revision that is left."""
+        self.feed = watchers.add(self)
+        if start <= watchers.hub.published:
+            self.fall_behind(start)
+
+    def deliver(self, batch: Batch, first: int) -> None:
+        if self.behind:
+            return
+        if first >= self.start and self.outlet.writable:
+            self.send(batch)
+        else:
+            self.fall_behind(first)
+
+    def send(self, batch: Batch) -> None:
+        self.is_quiet = False
+        for response in batch.fragments if self.accepts_fragments else batch.responses:
+            self.outlet.send(response + self._id_field)
+
+    def fall_behind(self, revision: int) -> None:
+        self.behind = self.behind or max(revision, self.start)
+        self._watchers.catch_up(self)
+
+    def settle(self) -> bool:
+        """Send the events that the feed still holds. Returns whether the client has all up to the present."""
+        self._watchers.hub.settle(self.scope)
+        return not self.behind
+
+    def close(self) -> None:
+        self._watchers.remove(self)
+
+
+class Watchers:
+    """All watchers of a door. Serves those that are behind, a slice of history in each event-loop iteration."""
+
+    def __init__(self, door: Door) -> None:
+        self._door, self._store, self.hub = door, door.member.store, door.member.hub
+        self._encoding = _Protobuf(door)
+        self._all: dict[Watcher, None] = {}
+        self._due: dict[Watcher, None] = {}
+        """The watchers that are behind and whose client reads. The newest is served first, as it is least behind."""
+        self._blocked: dict[Outlet, dict[Watcher, None]] = {}
+        self._is_scheduled = False
+        self.hub.on_restart = self._restart
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    @property
+    def slow(self) -> int:
+        return sum(bool(watcher.behind) for watcher in self._all)
+
+    def scope(self, key: bytes, end: bytes | None, flags: int = 0) -> Scope:
+        return Scope(key, end, flags, self._encoding)
+
+    def add(self, watcher: Watcher) -> Feed:
+        self.hub.settle(watcher.scope)
+        self._all[watcher] = None
+        self.hub.watches += 1
+        return self.hub.join(watcher.scope, watcher)
+
+    def remove(self, watcher: Watcher) -> None:
+        if watcher in self._all:
+            del self._all[watcher]
+            self._due.pop(watcher, None)
+            self._blocked.get(watcher.outlet, {}).pop(watcher, None)
+            self.hub.watches -= 1
+            self.hub.leave(watcher.feed, watcher)
+
+    def forget(self, outlet: Outlet) -> None:
+        """Drop what is known of an outlet that has closed."""
+        self._blocked.pop(outlet, None)
+
+    def catch_up(self, watcher: Watcher) -> None:
+        outlet = watcher.outlet
+        if outlet.writable:
+            self._due[watcher] = None
+            self._schedule()
+        elif outlet in self._blocked:
+            self._blocked[outlet][watcher] = None
+        else:
+            self._blocked[outlet] = {watcher: None}
+            outlet.when_writable(partial(self._unblock, outlet))
+
+    def _unblock(self, outlet: Outlet) -> None:
+        self._due |= dict.fromkeys(reversed(self._blocked.pop(outlet, {})))  # the first to wait is served first
+        self._schedule()
+
+    def _restart(self, served: int) -> None:
+        """Resume all watchers from history, because a snapshot has replaced the state."""
+        for watcher in self._all:
+            watcher.fall_behind(served + 1)
+
+    def _schedule(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._pump)
+
+    def _pump(self) -> None:
+        self._is_scheduled = False
+        if not self._store.whole:
+            return  # `_restart` comes when the snapshot is in
+        slices: dict[tuple[Scope, int], tuple[Batch | None, int]] = {}
+        budget = self.hub.history_records
+        with contextlib.suppress(Corrupt):  # the member closes all connections, and ends
+            while self._due and budget > 0:
+                watcher, _ = self._due.popitem()
+                budget -= self._serve(watcher, slices)
+        if self._due:
+            self._schedule()
+
+    def _serve(self, watcher: Watcher, slices: dict[tuple[Scope, int], tuple[Batch | None, int]]) -> int:
+        """Send one slice of history if the client reads, and return the cost. `slices` has those read just before."""
+        place, cost = (watcher.scope, watcher.behind), 1
+        if watcher.outlet.writable and watcher.behind <= self.hub.published:
+            if place not in slices:
+                try:
+                    slices[place] = self._read(*place)
+                except Compacted as e:
+                    watcher.compacted = e.compact_revision
+                    watcher.close()
+                    watcher.on_settled()
+                    return cost
+                cost += _READ_COST + slices[place][1] - watcher.behind
+            batch, last = slices[place]
+            watcher.behind = last + 1
+            if batch is not None:
+                watcher.send(batch)
+        if watcher.behind <= self.hub.published:
+            self.catch_up(watcher)
+        else:
+            self.hub.settle(watcher.scope)  # history has covered the pending events
+            watcher.behind = 0
+            watcher.on_settled()
+        return cost
+
+    def _read(self, scope: Scope, start: int) -> tuple[Batch | None, int]:
+        """A slice of history and its last revision. An event of the compacted revision has no previous value."""
+        store, encode = self._store, self._encoding.event
+        changes, last = self.hub.history(scope, start)
+        events = [encode(store, change, scope.flags if change.revision > store.compacted else 0) for change in changes]
+        return Batch(self._door, events, last) if events else None, last

@@ -1,0 +1,185 @@
+"""The door's KV and Lease services. What one member answers to one client is compared in test_differential.py."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from kcore.etcd import messages as pb
+from kcore.network.grpc.status import Code, GrpcError
+from kstore.door import proposer, reader
+from kstore.errors import Overloaded
+from kstore.wire import failure
+from tests.kstore.door.simulated import simulated
+
+ALL = {'key': b'\0', 'range_end': b'\0'}
+PUT = {'request_put': {'key': b'a'}}
+
+
+async def fill(etcd, count: int) -> list[bytes]:
+    keys = [b'k%02d' % n for n in range(count)]
+    await etcd.call('KV/Txn', success=[{'request_put': {'key': key, 'value': key * 30}} for key in keys])
+    return keys
+
+
+@simulated()
+async def test_an_invalid_request_gets_the_code_and_text_of_etcd(store):
+    etcd = await store.etcd()
+    for name, request, code, text in [
+        ('KV/Range', {}, Code.INVALID_ARGUMENT, 'key is not provided'),
+        ('KV/Range', {'key': b'a', 'sort_target': 9}, Code.INVALID_ARGUMENT, 'invalid sort option'),
+        ('KV/Range', {'key': b'a', 'revision': 9}, Code.OUT_OF_RANGE, 'mvcc: required revision is a future revision'),
+        ('KV/Put', {'key': b'a', 'lease': 7}, Code.NOT_FOUND, 'requested lease not found'),
+        ('KV/Put', {'key': b'a', 'value': b'1', 'ignore_value': True}, Code.INVALID_ARGUMENT, 'value is provided'),
+        ('KV/Txn', {'failure': [PUT, PUT]}, Code.INVALID_ARGUMENT, 'duplicate key given in txn request'),
+        ('KV/Txn', {'success': [PUT] * 129}, Code.INVALID_ARGUMENT, 'too many operations in txn request'),
+        ('KV/Txn', {'success': [{}]}, Code.INVALID_ARGUMENT, 'key not found'),
+        ('KV/Compact', {'revision': -1}, Code.OUT_OF_RANGE, 'mvcc: required revision has been compacted'),
+        ('Lease/LeaseGrant', {'TTL': 9_000_000_001}, Code.OUT_OF_RANGE, 'too large lease TTL'),
+    ]:
+        with pytest.raises(GrpcError) as e:
+            await etcd.call(name, **request)
+        assert (e.value.code, str(e.value)) == (code, f'etcdserver: {text}')
+    assert store.member.store.revision == 1
+
+
+@simulated(3)
+@pytest.mark.parametrize('lost', ['request', 'answer'])
+@pytest.mark.parametrize('is_first', [True, False])
+async def test_a_write_is_applied_once_and_without_an_error_when_the_leader_falls_silent(store, lost, is_first):
+    old, follower = store.leader(), store.follower
+    etcd = await store.etcd(follower)
+    if not is_first:
+        await etcd.call('KV/DeleteRange', key=b'a')
+    if lost == 'request':
+        old.host.pause()
+    else:
+        old.member.peers.answer = lambda *_: store.isolate(old)
+    assert (await etcd.call('KV/Put', key=b'a')).header.revision == 2
+    old.host.resume()
+    store.world.net.heal()
+    await asyncio.sleep(3.0)
+    assert [kv.version for kv in (await etcd.call('KV/Range', key=b'a')).kvs] == [1]
+
+
+@simulated(3)
+async def test_a_write_that_may_have_been_applied_is_not_reported_as_refused(store):
+    follower = store.follower
+    etcd, router = await store.etcd(follower), follower.member.router
+    await etcd.call('KV/Put', key=b'b')
+    answered = router.answered
+
+    def lose_and_refuse(number: int, result: bytes) -> None:
+        router.answered = lambda again, _: (setattr(router, 'answered', answered), answered(again, busy))
+        router.peer_lost(store.leader().id)
+
+    router.answered, busy = lose_and_refuse, failure(Overloaded('busy'))
+    assert (await etcd.call('KV/Put', key=b'a')).header.revision == 3
+
+
+@simulated(3)
+async def test_a_member_without_a_leader_refuses_writes_and_serves_serializable_reads(store):
+    follower = store.follower
+    etcd = await store.etcd(follower)
+    store.isolate(follower)
+    await asyncio.sleep(2.0)
+    for name in ('KV/Put', 'KV/Range'):
+        with pytest.raises(GrpcError, match='etcdserver: no leader'):
+            await etcd.call(name, key=b'a')
+    assert (await etcd.call('KV/Range', key=b'a', serializable=True)).header.revision == 1
+    store.world.net.heal()
+    assert (await etcd.call('KV/Put', key=b'a')).header.revision == 2
+
+
+@simulated(3)
+async def test_a_serializable_read_sees_the_writes_that_its_member_has_answered(store):
+    for machine in store.machines:
+        etcd = await store.etcd(machine)
+        for _ in range(3):
+            revision = (await etcd.call('KV/Put', key=b'a')).header.revision
+            assert (await etcd.call('KV/Range', key=b'a', serializable=True)).kvs[0].mod_revision == revision
+
+
+@simulated()
+async def test_more_writes_may_be_in_flight_than_one_session_holds(store, monkeypatch):
+    monkeypatch.setattr('kstore.state.session.SESSION_RESULTS_MAX', 10)
+    monkeypatch.setattr(proposer, 'WINDOW', 4)
+    etcd = await store.etcd()
+    done = await asyncio.gather(*(etcd.call('KV/Put', key=b'a') for _ in range(40)))
+    assert sorted(one.header.revision for one in done) == list(range(2, 42))
+
+
+@simulated()
+async def test_a_long_range_is_one_response_of_one_revision(store, monkeypatch):
+    monkeypatch.setattr(reader, 'PAGE_BYTES', 300)
+    etcd = await store.etcd()
+    keys = await fill(etcd, 20)
+    for request, expected, more in [
+        ({}, keys, False),
+        ({'limit': 11}, keys[:11], True),
+        ({'sort_order': pb.RangeRequest.DESCEND}, keys[::-1], False),
+        ({'min_mod_revision': 2}, keys, False),
+    ]:
+        in_txn = (await etcd.call('KV/Txn', success=[{'request_range': ALL | request}])).responses[0].response_range
+        for found in (await etcd.call('KV/Range', **ALL, **request), in_txn):
+            assert ([kv.key for kv in found.kvs], found.count, found.more) == (expected, 20, more)
+
+
+@simulated()
+@pytest.mark.parametrize(('compacts', 'revision', 'count'), [(False, 2, 20), (True, 3, 19)])
+async def test_a_long_range_starts_again_only_if_a_compaction_overtakes_it(
+    store, monkeypatch, compacts, revision, count
+):
+    monkeypatch.setattr(reader, 'PAGE_BYTES', 300)
+    etcd, state = await store.etcd(), store.member.store
+    await fill(etcd, 20)
+    read = state.range
+
+    def meanwhile(query, bytes_max):
+        if query.key == b'k08\0' and state.revision == 2:
+            state.delete(b'k19', 3, 0)
+            state.revision, state.compacted = 3, 3 * compacts
+        return read(query, bytes_max)
+
+    state.range = meanwhile
+    found = await etcd.call('KV/Range', **ALL)
+    assert (state.revision, found.header.revision, found.count, len(found.kvs)) == (3, revision, count, count)
+
+
+@simulated()
+async def test_a_response_over_the_limit_is_refused(store, monkeypatch):
+    monkeypatch.setattr(reader, 'PAGE_BYTES', 300)
+    monkeypatch.setattr(reader, 'REPLY_BYTES_MAX', 3000)
+    etcd = await store.etcd()
+    await fill(etcd, 20)
+    with pytest.raises(GrpcError, match='read it in parts with a limit'):
+        await etcd.call('KV/Txn', success=[{'request_range': ALL}] * 2)
+
+
+@simulated(3)
+async def test_a_physical_compaction_is_answered_when_the_member_has_swept(store):
+    etcd = await store.etcd(store.follower)
+    await fill(etcd, 2)
+    await etcd.call('KV/Compact', revision=2, physical=True)
+    assert (store.follower.member.store.compacted, store.follower.member.store.sweeping) == (2, False)
+
+
+@simulated(3)
+async def test_a_lease_lives_while_it_is_renewed_at_a_follower_and_takes_its_keys_along(store):
+    etcd = await store.etcd(store.follower)
+    lease = (await etcd.call('Lease/LeaseGrant', TTL=2)).ID
+    await etcd.call('KV/Put', key=b'a', lease=lease)
+    renewals = etcd.stream('Lease/LeaseKeepAlive')
+    for _ in range(4):
+        await asyncio.sleep(1.0)
+        renewals.send(ID=lease)
+    renewals.send(ID=7)
+    renewals.close_send()
+    assert [(one.ID, one.TTL) async for one in renewals] == [(lease, 2)] * 4 + [(7, 0)]
+    left = await etcd.call('Lease/LeaseTimeToLive', ID=lease, keys=True)
+    assert (left.TTL, left.grantedTTL, left.keys) == (1, 2, [b'a'])
+    assert [one.ID for one in (await etcd.call('Lease/LeaseLeases')).leases] == [lease]
+    await asyncio.sleep(2.5)
+    assert (await etcd.call('Lease/LeaseTimeToLive', ID=lease)).TTL == -1
+    assert not (await etcd.call('KV/Range', key=b'a')).kvs
