@@ -15,10 +15,10 @@ from kapi.storage.etcd import messages
 from kapi.storage.etcd.settings import Settings
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.etcd import messages as pb
 from kcore.network.grpc.client import Channel, Metadata
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.tls import Identity
-from kcore.protobuf import by_number, message
 
 ATTEMPT_S = 2.0
 """The timeout of a connection, and of the first reply.
@@ -74,10 +74,11 @@ class Client:
         return (await self.range(key, end, count_only=True, patience_s=LIST_S)).total
 
     async def lease_grant(self, ttl_s: int) -> int:
-        return int(by_number(await self.call(messages.GRANT, message((1, ttl_s))))[2])
+        reply = await self.call(messages.GRANT, pb.LeaseGrantRequest(TTL=ttl_s).SerializeToString())
+        return int(pb.LeaseGrantResponse.FromString(reply).ID)
 
     async def compact(self, revision: int) -> None:
-        await self.call(messages.COMPACT, message((1, revision)))
+        await self.call(messages.COMPACT, pb.CompactionRequest(revision=revision).SerializeToString())
 
     async def call(
         self, path: bytes, request: bytes, *, patience_s: float = ATTEMPT_S, on_doubt: Callable[[], None] = lambda: None
@@ -212,14 +213,13 @@ class Client:
         file = self._settings.password_file
         assert file is not None
         try:
-            request = message((1, self._settings.user.encode()), (2, self._env.disk.read(file).rstrip(b'\r\n')))
+            password = self._env.disk.read(file).rstrip(b'\r\n')
         except OSError as e:
             raise Denied(f'{file}: {e.strerror}') from e
+        request = messages.login_request(self._settings.user, password)
         try:
-            async with channel.call(
-                messages.AUTHENTICATE, request, self._metadata(messages.AUTHENTICATE), unary=True
-            ) as call:
-                return bytes(by_number(await call.only())[2])
+            reply = await channel.unary(messages.AUTHENTICATE, request, self._metadata(messages.AUTHENTICATE))
+            return str(pb.AuthenticateResponse.FromString(reply).token).encode()
         except GrpcError as e:
             if 'authentication is not enabled' not in str(e):
                 raise

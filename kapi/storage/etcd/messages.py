@@ -1,15 +1,16 @@
-"""The etcd messages in use. Source of the field numbers: etcd's api/etcdserverpb/rpc.proto and api/mvccpb/kv.proto."""
+"""The driver's requests to etcd as bytes, and its replies as tuples."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from kcore.protobuf import by_number, fields, message
+from kcore import protobuf
+from kcore.etcd import messages as pb
+from kcore.etcd.methods import METHODS
 
-RANGE, TXN, COMPACT = b'/etcdserverpb.KV/Range', b'/etcdserverpb.KV/Txn', b'/etcdserverpb.KV/Compact'
-WATCH, GRANT = b'/etcdserverpb.Watch/Watch', b'/etcdserverpb.Lease/LeaseGrant'
-AUTHENTICATE, STATUS = b'/etcdserverpb.Auth/Authenticate', b'/etcdserverpb.Maintenance/Status'
+RANGE, TXN, COMPACT = METHODS['KV/Range'].path, METHODS['KV/Txn'].path, METHODS['KV/Compact'].path
+WATCH, GRANT = METHODS['Watch/Watch'].path, METHODS['Lease/LeaseGrant'].path
+AUTHENTICATE, STATUS = METHODS['Auth/Authenticate'].path, METHODS['Maintenance/Status'].path
 
 
 class KeyValue(NamedTuple):
@@ -39,43 +40,49 @@ class WatchReply(NamedTuple):
 
 
 def range_request(key: bytes, end: bytes, limit: int, revision: int, *, count_only: bool) -> bytes:
-    return message((1, key), (2, end), (3, limit), (4, revision), (9, count_only))
+    return _encode(pb.RangeRequest(key=key, range_end=end, limit=limit, revision=revision, count_only=count_only))
 
 
 def unchanged(key: bytes, revision: int) -> bytes:
     """A comparison: the key was last written at this revision. 0: it does not exist."""
-    return message((1, message((2, 2), (3, key), (6, revision))))
+    return _encode(pb.TxnRequest(compare=[{'target': pb.Compare.MOD, 'key': key, 'mod_revision': revision}]))
 
 
 def put(key: bytes, value: bytes, lease: int = 0) -> bytes:
     """A put for the success branch of a transaction. Appended to the comparisons, it forms a TxnRequest."""
-    return message((2, message((2, message((1, key), (2, value), (3, lease))))))
+    return _encode(pb.TxnRequest(success=[{'request_put': {'key': key, 'value': value, 'lease': lease}}]))
 
 
 def delete(key: bytes, end: bytes = b'') -> bytes:
     """A range deletion for the success branch of a transaction."""
-    return message((2, message((3, message((1, key), (2, end))))))
+    return _encode(pb.TxnRequest(success=[{'request_delete_range': {'key': key, 'range_end': end}}]))
 
 
 def watch_request(key: bytes, end: bytes, revision: int) -> bytes:
-    return message((1, message((1, key), (2, end), (3, revision), (6, True))))
+    create = pb.WatchCreateRequest(key=key, range_end=end, start_revision=revision, prev_kv=True)
+    return _encode(pb.WatchRequest(create_request=create))
+
+
+def login_request(user: str, password: bytes) -> bytes:
+    """An AuthenticateRequest. etcd takes any bytes as a password, and the library only UTF-8."""
+    return protobuf.message((1, user.encode()), (2, password))
 
 
 def range_reply(data: bytes) -> Range:
-    single, items = _split(data, 2)
-    return Range(by_number(single[1])[3], single.get(4, 0), list(map(_key_value, items)))
+    reply = pb.RangeResponse.FromString(data)
+    return Range(reply.header.revision, reply.count, list(map(_key_value, reply.kvs)))
 
 
 def txn_reply(data: bytes) -> int | None:
     """The revision of the write; None if a comparison failed."""
-    reply = by_number(data)
-    return int(by_number(reply[1])[3]) if reply.get(2) else None
+    reply = pb.TxnResponse.FromString(data)
+    return int(reply.header.revision) if reply.succeeded else None
 
 
 def watch_reply(data: bytes) -> WatchReply:
-    single, events = _split(data, 11)
-    changes = [Change(_key_value(e[2]), _key_value(e[3]) if 3 in e else None) for e in map(by_number, events)]
-    return WatchReply(changes, 4 in single, single.get(5, 0), single.get(6, b'').decode())
+    reply = pb.WatchResponse.FromString(data)
+    changes = [Change(_key_value(e.kv), _key_value(e.prev_kv) if e.HasField('prev_kv') else None) for e in reply.events]
+    return WatchReply(changes, reply.canceled, reply.compact_revision, reply.cancel_reason)
 
 
 def status_reply(data: bytes) -> dict[str, Any]:
@@ -83,22 +90,20 @@ def status_reply(data: bytes) -> dict[str, Any]:
 
     Member ids are hexadecimal, as etcdctl prints them.
     """
-    status, errors = _split(data, 8)
-    header, leader = by_number(status[1]), status.get(4)
+    status = pb.StatusResponse.FromString(data)
+    member, leader = status.header.member_id, status.leader
     return {
-        'member': f'{header[2]:x}', 'leader': leader and f'{leader:x}', 'version': status[2].decode(),
-        'role': 'leader' if leader == header[2] else 'learner' if 10 in status else 'follower',
-        'term': status.get(6, 0), 'last_index': status.get(5, 0), 'commit_index': status.get(5, 0),
-        'applied_index': status.get(7, 0), 'revision': header.get(3, 0), 'db_used_bytes': status.get(9, 0),
-        'alarms': [error.decode().strip() for error in errors],
+        'member': f'{member:x}', 'leader': f'{leader:x}' if leader else None, 'version': status.version,
+        'role': 'leader' if leader == member else 'learner' if status.isLearner else 'follower',
+        'term': status.raftTerm, 'last_index': status.raftIndex, 'commit_index': status.raftIndex,
+        'applied_index': status.raftAppliedIndex, 'revision': status.header.revision,
+        'db_used_bytes': status.dbSizeInUse, 'alarms': [error.strip() for error in status.errors],
     }  # fmt: skip
 
 
-def _split(data: bytes, repeated: int) -> tuple[dict[int, Any], Iterable[bytes]]:
-    found = fields(data)
-    return {n: value for n, _, value in found}, (value for n, _, value in found if n == repeated)
+def _encode(message: Any) -> bytes:
+    return bytes(message.SerializeToString())
 
 
-def _key_value(data: bytes) -> KeyValue:
-    kv = by_number(data)
-    return KeyValue(kv[1], kv.get(5, b''), kv[3], kv.get(4, 0))
+def _key_value(kv: pb.KeyValue) -> KeyValue:
+    return KeyValue(kv.key, kv.value, kv.mod_revision, kv.version)
