@@ -8,11 +8,12 @@ from __future__ import annotations
 import argparse
 import importlib.util
 import sys
+from dataclasses import replace
 from pathlib import Path
 
-from bench import page
+from bench import page, store
 from bench.beside import busy_loops
-from bench.common import Settings, etcds
+from bench.common import Settings, Side, etcds, kstore_as_etcd
 from kcore import log
 
 NAMES = (
@@ -56,6 +57,9 @@ def parse() -> argparse.Namespace:
         '--case', action='append', help='measure only this case, or with `all` this benchmark; may be repeated'
     )
     parser.add_argument('--vs', choices=('etcd',), help='measure a peer in the same run')
+    parser.add_argument(
+        '--protocol', choices=('native', 'etcd'), default='native', help='load our store through this protocol'
+    )
     parser.add_argument('--against', type=Path, metavar='CHECKOUT', help='images only: compare with another checkout')
     parser.add_argument('--beside', type=int, default=0, metavar='N', help='run N busy loops meanwhile')
     parser.add_argument(
@@ -67,6 +71,8 @@ def parse() -> argparse.Namespace:
         parser.error('--beside, --runs and --seconds take positive numbers')
     if args.against and (args.name != 'images' or not (args.against / 'kctl').is_dir()):
         parser.error('--against is an option of images, and names a checkout of Kubeling')
+    if args.protocol == 'etcd' and args.name not in (*store.PARTS, 'store'):
+        parser.error(f'--protocol is an option of store, {", ".join(store.PARTS)}')
     if args.plot and args.name != 'watch':
         parser.error('--plot is an option of watch')
     if args.plot and not args.plot.parent.is_dir():
@@ -120,6 +126,8 @@ def main() -> int:
     settings = Settings(
         args.seconds or (0.3 if args.smoke else 4.0), runs, args.smoke, peers, cases, against=args.against
     )
+    if args.protocol == 'etcd':
+        settings = replace(settings, ours=Side('kubeling', 'etcd', kstore_as_etcd))
     with busy_loops(args.beside):
         for name in NAMES if args.name == 'all' else (args.name,):
             importlib.import_module(f'bench.{name}').run(settings)

@@ -134,6 +134,14 @@ async def _wait_for_kstore(endpoints: Endpoints) -> None:
 
 
 @contextlib.contextmanager
+def kstore_as_etcd() -> Iterator[Target]:
+    """A fresh store that is loaded through etcd's protocol."""
+    with kstore() as target:
+        asyncio.run(_wait_for_etcd(target.endpoints))
+        yield replace(target, kind='etcd')
+
+
+@contextlib.contextmanager
 def etcd(binary: str) -> Iterator[Target]:
     """A fresh etcd of MEMBERS processes, with its own defaults."""
     with tempfile.TemporaryDirectory(prefix='bench-') as directory:
@@ -158,9 +166,10 @@ def etcd(binary: str) -> Iterator[Target]:
 
 async def _wait_for_etcd(endpoints: Endpoints) -> None:
     await etcd_leader(endpoints)
-    driver = await OPEN['etcd'](endpoints)
-    await driver.put(b'ready', b'')
-    await driver.close()
+    for endpoint in endpoints:
+        driver = await OPEN['etcd']([endpoint])
+        await driver.put(b'ready', b'')
+        await driver.close()
 
 
 def etcds() -> tuple[Side, ...]:

@@ -1,26 +1,29 @@
 """The two stores behind one set of verbs, for the load generators.
 
-Kubeling is loaded through its real client, with everything it does for a user (request ids, failover, deadlines); etcd
-through `bench.grpc`, which does nothing but send and receive. So the generator's cost counts against Kubeling, and
-`generator_us` shows how much.
+The native protocol is loaded through its real client, with everything it does for a user (request ids, failover,
+deadlines). etcd's protocol is loaded through `kcore.etcd.client`, which does nothing but send and receive, whichever
+store serves it. `generator_us` shows the cost of each.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Protocol, Self
 
-from bench.grpc import Channel, GrpcError, integer, part
 from kcore.env import Env
-from kcore.protobuf import message
+from kcore.etcd import messages as pb
+from kcore.etcd.client import Client, Stream
+from kcore.network.grpc.status import GrpcError
 from kstore.client import StoreClient
 from kstore.errors import Stopped, StoreError
 from kstore.model import Event
 
 Endpoints = list[tuple[str, int]]
 OnEvents = Callable[[Sequence[Any]], None]
-VALUE_BYTES = 256
+ENV = Env.real()
 
 
 class Driver(Protocol):
@@ -28,7 +31,7 @@ class Driver(Protocol):
 
     endpoint: tuple[str, int]
 
-    async def put(self, key: bytes, value: bytes) -> object: ...
+    def put(self, key: bytes, value: bytes) -> Awaitable[object]: ...
 
     async def get(self, key: bytes, *, serializable: bool = False) -> int:
         """The key's mod revision; 0 without it."""
@@ -40,7 +43,7 @@ class Driver(Protocol):
         """Returns once the watch is registered. `on_events` gets the events of each message."""
 
     def value_of(self, event: Any) -> bytes:
-        """The value of an event, which must have VALUE_BYTES."""
+        """The value of an event."""
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
         """Grant a lease, and return a function that renews it once."""
@@ -95,81 +98,68 @@ class KstoreDriver:
 
 
 class EtcdDriver:
-    """The driver for etcd, built on `bench.grpc`. Watches of one connection share one stream, as clientv3's do."""
+    """The driver for etcd's protocol. Watches of one connection share one stream, as clientv3's do."""
 
-    def __init__(self, channel: Channel, endpoint: tuple[str, int]) -> None:
-        self._channel, self.endpoint = channel, endpoint
-        self._watch: Callable[[bytes], None] | None = None
-        self._created: list[asyncio.Future[None]] = []
+    def __init__(self, client: Client, endpoint: tuple[str, int]) -> None:
+        self._client, self.endpoint = client, endpoint
+        self._watch: Stream | None = None
+        self._created: deque[asyncio.Future[None]] = deque()
         self._watchers: list[OnEvents] = []
         """The callbacks by watch id, which etcd counts from 0 on each stream."""
 
     @classmethod
     async def open(cls, endpoints: Endpoints) -> Self:
         endpoint = endpoints[0] if len(endpoints) == 1 else await etcd_leader(endpoints)
-        return cls(await Channel.open(*endpoint), endpoint)
+        return cls(await Client.connect(ENV, *endpoint), endpoint)
 
-    async def put(self, key: bytes, value: bytes) -> object:
-        return await self._channel.unary('/etcdserverpb.KV/Put', message((1, key), (2, value)))
+    def put(self, key: bytes, value: bytes) -> Awaitable[object]:
+        return self._client.call('KV/Put', key=key, value=value)
 
     async def get(self, key: bytes, *, serializable: bool = False) -> int:
-        reply = await self._channel.unary('/etcdserverpb.KV/Range', message((1, key), (7, int(serializable))))
-        return integer(part(reply, 2), 3)
+        return _mod_revision(await self._client.call('KV/Range', key=key, serializable=serializable))
 
     async def cas(self, key: bytes, mod: int, value: bytes) -> tuple[bool, int]:
-        compare = message((2, 2), (3, key), (6, mod))  # target MOD, relation EQUAL
-        success = message((2, message((1, key), (2, value))))
-        failure = message((1, message((1, key))))
-        reply = await self._channel.unary('/etcdserverpb.KV/Txn', message((1, compare), (2, success), (3, failure)))
-        if integer(reply, 2):
-            return True, 0
-        return False, integer(part(part(part(reply, 3), 1), 2), 3)
+        reply = await self._client.call(
+            'KV/Txn', compare=[{'target': pb.Compare.MOD, 'key': key, 'mod_revision': mod}],
+            success=[{'request_put': {'key': key, 'value': value}}], failure=[{'request_range': {'key': key}}],
+        )  # fmt: skip
+        return reply.succeeded, _mod_revision(reply.responses[0].response_range)
 
     async def watch(self, key: bytes, on_events: OnEvents) -> None:
         if self._watch is None:
-            self._watch = self._channel.stream('/etcdserverpb.Watch/Watch', self._watched)
-        assert len(self._watchers) < 128, 'a watch id is read as one byte'
+            self._watch = self._client.stream('Watch/Watch')
+            self._watch.call.on_message = self._watched
         self._watchers.append(on_events)
-        created: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._created.append(created)
-        self._watch(message((1, message((1, key)))))
+        self._created.append(created := asyncio.get_running_loop().create_future())
+        self._watch.send(create_request={'key': key})
         await created
 
-    def _watched(self, reply: bytes) -> None:
-        """Cut a WatchResponse (header, watch id unless 0, events) into events without decoding them."""
-        size = len(reply)
-        if size < VALUE_BYTES:
-            if integer(reply, 3):
-                self._created.pop(0).set_result(None)
-            return
-        at, watch, events = 2 + reply[1], 0, []
-        if reply[at] == 2 << 3:
-            watch, at = reply[at + 1], at + 2
-        while at < size:  # a tag, two bytes of length, and an event that ends with its value
-            at += 3 + (reply[at + 1] & 0x7F | reply[at + 2] << 7)
-            events.append(reply[at - VALUE_BYTES : at])
-        self._watchers[watch](events)
+    def _watched(self, message: bytes) -> None:
+        reply = pb.WatchResponse.FromString(message)
+        if events := reply.events:
+            self._watchers[reply.watch_id](events)
+        elif reply.created:
+            self._created.popleft().set_result(None)
 
-    def value_of(self, event: bytes) -> bytes:
-        return event
+    def value_of(self, event: pb.Event) -> bytes:
+        return bytes(event.kv.value)
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
-        number = integer(await self._channel.unary('/etcdserverpb.Lease/LeaseGrant', message((1, ttl_s))), 2)
-        waiting: list[asyncio.Future[bytes]] = []
-        loop = asyncio.get_running_loop()
-        send = self._channel.stream('/etcdserverpb.Lease/LeaseKeepAlive', lambda m: waiting.pop().set_result(m))
-        request = message((1, number))
+        request = pb.LeaseKeepAliveRequest(ID=(await self._client.call('Lease/LeaseGrant', TTL=ttl_s)).ID)
+        stream = self._client.stream('Lease/LeaseKeepAlive')
 
-        def renew() -> asyncio.Future[bytes]:
-            future: asyncio.Future[bytes] = loop.create_future()
-            waiting.append(future)
-            send(request)
-            return future
+        def renew() -> Awaitable[object]:
+            stream.send(request)
+            return stream.read()
 
         return renew
 
     async def close(self) -> None:
-        self._channel.close()
+        self._client.close()
+
+
+def _mod_revision(reply: pb.RangeResponse) -> int:
+    return int(reply.kvs[0].mod_revision) if reply.kvs else 0
 
 
 async def etcd_leader(endpoints: Endpoints) -> tuple[str, int]:
@@ -177,14 +167,11 @@ async def etcd_leader(endpoints: Endpoints) -> tuple[str, int]:
     async with asyncio.timeout(20):
         while True:
             for endpoint in endpoints:
-                try:
-                    channel = await Channel.open(*endpoint)
-                    status = await channel.unary('/etcdserverpb.Maintenance/Status', b'')
-                    channel.close()
-                except (OSError, GrpcError):
-                    continue
-                if integer(status, 4) and integer(status, 4) == integer(part(status, 1), 2):
-                    return endpoint
+                with contextlib.suppress(OSError, GrpcError):
+                    with contextlib.closing(await Client.connect(ENV, *endpoint)) as client:
+                        status = await client.call('Maintenance/Status')
+                    if status.leader == status.header.member_id:
+                        return endpoint
             await asyncio.sleep(0.05)
 
 

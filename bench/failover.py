@@ -9,14 +9,14 @@ from dataclasses import replace
 
 from bench.common import Figures, Settings, Target, compare, now
 from bench.drivers import etcd_leader
-from bench.grpc import Channel, GrpcError
 from kcore.env import Env
-from kcore.protobuf import message
+from kcore.etcd.client import Client
+from kcore.network.grpc.status import GrpcError
 from kstore.client import StoreClient
 
 KEY = b'failover'
 PROBE_S = 0.01
-"""Pause between a probe's tries at etcd; our client does its own."""
+"""Pause between a probe's tries in etcd's protocol; the native client does its own."""
 PROBE_TIMEOUT_S = 0.5
 
 
@@ -35,34 +35,34 @@ async def once_kstore(target: Target) -> float:
 async def once_etcd(target: Target) -> float:
     """Like `once_kstore`, with a probe at each surviving member. The first acknowledgement counts."""
     leader = await etcd_leader(target.endpoints)
-    channels = {e: await Channel.open(*e) for e in target.endpoints}
+    clients = {e: await Client.connect(Env.real(), *e) for e in target.endpoints}
     for n in range(50):
-        await _put(channels[leader], str(n).encode())
+        await _put(clients[leader], str(n).encode())
     started = now()
     os.kill(target.pids[target.endpoints.index(leader)], signal.SIGKILL)
 
-    async def probe(channel: Channel) -> None:
+    async def probe(client: Client) -> None:
         while True:
             try:
                 async with asyncio.timeout(PROBE_TIMEOUT_S):
-                    await _put(channel, b'after')
+                    await _put(client, b'after')
                 return
             except (GrpcError, ConnectionError, TimeoutError):
                 await asyncio.sleep(PROBE_S)
 
-    probes = [asyncio.create_task(probe(c)) for e, c in channels.items() if e != leader]
+    probes = [asyncio.create_task(probe(c)) for e, c in clients.items() if e != leader]
     await asyncio.wait(probes, return_when=asyncio.FIRST_COMPLETED)
     took = now() - started
     for task in probes:
         task.cancel()
     await asyncio.gather(*probes, return_exceptions=True)
-    for channel in channels.values():
-        channel.close()
+    for client in clients.values():
+        client.close()
     return took
 
 
-async def _put(channel: Channel, value: bytes) -> None:
-    await channel.unary('/etcdserverpb.KV/Put', message((1, KEY), (2, value)))
+async def _put(client: Client, value: bytes) -> None:
+    await client.call('KV/Put', key=KEY, value=value)
 
 
 def measure(target: Target) -> Figures:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from fnmatch import fnmatchcase
+from itertools import pairwise
 from typing import NamedTuple
 
 FAILOVER = 'kill -9 leader, 20 trials'
@@ -72,7 +74,13 @@ STORE = (
     Goal('put', '100000 keys', 'rss_mb', 1),
     Goal('put', '100000 keys', 'disk_mb', 1),
 )
-
+ETCD_PROTOCOL = (
+    Goal('put', '100 clients', 'ops_per_s', 1),
+    Goal('watch', '1000 watchers, 16 writers', 'events_per_s', 2),
+    Goal('watch', '1000 watchers, own connections, 16 writers', 'events_per_s', 2),
+    Goal('failover', FAILOVER, 'median_ms', 0.1),
+)
+"""The targets of the store when etcd's client loads both sides."""
 
 SCHEDULER_FLOORS = {
     'basic': 680, 'node affinity': 220, 'pod affinity': 35, 'anti-affinity': 60, 'spread': 480, 'preemption': 570,
@@ -106,5 +114,12 @@ BUSY = (Goal('*', '*', '*_per_s', 1),)
 """The target beside busy loops: no rate falls behind the peer's."""
 
 
-def goals(bench: str, case: str, metric: str, *, busy: bool = False) -> list[Goal]:
-    return [g for g in (BUSY if busy else STORE + CLUSTER) if all(map(fnmatchcase, (bench, case, metric), g[:3]))]
+def goals_of(argv: Sequence[str]) -> Sequence[Goal]:
+    """The targets for a benchmark with these arguments."""
+    if '--beside' in argv:
+        return BUSY
+    return ETCD_PROTOCOL if ('--protocol', 'etcd') in pairwise(argv) else STORE + CLUSTER
+
+
+def matching(goals: Sequence[Goal], bench: str, case: str, metric: str) -> list[Goal]:
+    return [goal for goal in goals if all(map(fnmatchcase, (bench, case, metric), goal[:3]))]

@@ -68,7 +68,7 @@ def refresh(
         f'`python -m bench {shlex.join(argv)}`, medians of {done} runs, {datetime.datetime.now(datetime.UTC):%F}.\n'
         f'{machine()}; other programs used {busy:.0f} % of it at the start.'
     )
-    body = tables(medians(records), metrics, busy='--beside' in argv)
+    body = tables(medians(records), metrics, argv)
     page.write_text(f'{text[:begin]}{method}\n\n{body}\n{text[end:]}')
 
 

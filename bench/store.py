@@ -8,27 +8,29 @@ from __future__ import annotations
 
 import importlib
 import sys
+from collections.abc import Sequence
 from dataclasses import replace
 
 from bench.common import Result, Settings
-from bench.goals import STORE
+from bench.goals import ETCD_PROTOCOL, STORE, Goal
 
 PARTS = ('put', 'get', 'watch', 'cas', 'lease', 'failover')
 
 
 def run(settings: Settings) -> None:
     results: list[Result] = []
-    chosen = replace(settings, cases=frozenset((g.bench, g.case) for g in STORE), results=results)
+    goals = ETCD_PROTOCOL if settings.ours.kind == 'etcd' else STORE
+    chosen = replace(settings, cases=frozenset((g.bench, g.case) for g in goals), results=results)
     for part in PARTS:
         importlib.import_module(f'bench.{part}').run(chosen)
-    print('\n'.join(['', *table(results)]), file=sys.stderr)
+    print('\n'.join(['', *table(results, goals)]), file=sys.stderr)
 
 
-def table(results: list[Result]) -> list[str]:
+def table(results: list[Result], goals: Sequence[Goal] = STORE) -> list[str]:
     """The lines of a Markdown table, one for each goal that was measured."""
     by_case = {(r.bench, r.case): r for r in results}
     lines = ['| work | figure | target | Kubeling | etcd | ratio | met |', '|---|---|---|---|---|---|---|']
-    for goal in STORE:
+    for goal in goals:
         result = by_case.get((goal.bench, goal.case))
         if result is None or goal.metric not in result.figures.values:
             continue

@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from bench.goals import goals
+from bench.goals import Goal, goals_of, matching
 
 Record = dict[str, Any]
 Row = dict[str, Record]
@@ -31,11 +31,11 @@ def medians(records: Iterable[Record]) -> list[Record]:
     ]
 
 
-def tables(records: Sequence[Record], order: Sequence[str] = (), *, busy: bool = False) -> str:
+def tables(records: Sequence[Record], order: Sequence[str] = (), argv: Sequence[str] = ()) -> str:
     """The Markdown tables of the records. Cases with the same first column and peer share a table.
 
     order:  of the metrics; by default as measured.
-    busy:   the figures were measured beside busy loops, which have their own targets.
+    argv:   the benchmark's arguments, which choose the targets.
     """
     columns = [*dict.fromkeys([*order, *(r['metric'] for r in records)])]
     several = len({r['bench'] for r in records}) > 1
@@ -47,14 +47,14 @@ def tables(records: Sequence[Record], order: Sequence[str] = (), *, busy: bool =
         peer = next((r['peer'] for r in row.values() if 'peer' in r), '')
         groups.setdefault((min(row, key=columns.index), peer), {})[case] = row
     return '\n'.join(
-        ''.join(f'| {" | ".join(cells)} |\n' for cells in _lines(group, columns, peer, busy=busy))
+        ''.join(f'| {" | ".join(cells)} |\n' for cells in _lines(group, columns, peer, goals_of(argv)))
         for (_, peer), group in groups.items()
     )
 
 
-def _lines(rows: dict[str, Row], columns: Sequence[str], peer: str, *, busy: bool) -> Iterator[list[str]]:
+def _lines(rows: dict[str, Row], columns: Sequence[str], peer: str, goals: Sequence[Goal]) -> Iterator[list[str]]:
     columns = [metric for metric in columns if any(metric in row for row in rows.values())]
-    targets = {case: '; '.join(_verdicts(row, busy=busy)) for case, row in rows.items()}
+    targets = {case: '; '.join(_verdicts(row, goals)) for case, row in rows.items()}
     width = 1 + len(columns) + any(targets.values())
     yield [f'case (in brackets: {peer}, ratio)' if peer else 'case', *map(_heading, columns), 'targets'][:width]
     yield ['---'] * width
@@ -62,9 +62,9 @@ def _lines(rows: dict[str, Row], columns: Sequence[str], peer: str, *, busy: boo
         yield [case, *(_cell(row[metric]) if metric in row else '' for metric in columns), targets[case]][:width]
 
 
-def _verdicts(row: Row, *, busy: bool) -> Iterator[str]:
+def _verdicts(row: Row, goals: Sequence[Goal]) -> Iterator[str]:
     for metric, record in row.items():
-        for goal in goals(record['bench'], record['case'], metric, busy=busy):
+        for goal in matching(goals, record['bench'], record['case'], metric):
             met = goal.met(record['value'], record.get('peer_value'))
             verdict = {True: 'met', False: '**missed**', None: 'no peer'}[met]
             yield f'{_heading(metric)} {goal.text}: {verdict}'

@@ -14,7 +14,8 @@ on a fixed schedule instead, and latency counts from the scheduled time.
 
 Every watcher has its own callback, which counts the events of each message. A missing or extra event fails the run.
 Watchers share connections, as those of one program do, unless the case says `own connections`. On a shared connection
-etcd sends an event once per watcher and Kubeling once in all; on own connections both send it once per watcher.
+etcd's protocol sends an event once per watcher, and the native one once in all. On own connections both send it once
+per watcher.
 """
 
 from __future__ import annotations
@@ -31,9 +32,10 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from bench.common import Figures, Settings, Target, compare, cpu_s, go, load, now, percentile, reusing, split
-from bench.drivers import VALUE_BYTES, Driver
+from bench.drivers import Driver
 
 PROCESSES = 2
+VALUE_BYTES = 256
 KEY = b'bench-watch'
 VALUE = struct.Struct(f'd{VALUE_BYTES - 8}x')
 """The format of a put's value: the time of its start, on the machine's monotonic clock."""

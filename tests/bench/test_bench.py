@@ -1,4 +1,4 @@
-"""Smoke tests of every benchmark, so that none rots, and tests of the load generator's codec."""
+"""Smoke tests of every benchmark, so that none rots."""
 
 from __future__ import annotations
 
@@ -11,8 +11,6 @@ import pytest
 
 from bench import goals, store
 from bench.common import Figures, Result
-from bench.grpc import fields, integer, part
-from kcore.protobuf import message
 
 ROOT = Path(__file__).parents[2]
 
@@ -64,9 +62,9 @@ def test_the_dashboard_benchmark_opens_a_list():
 
 
 @pytest.mark.needs('etcd')
-@pytest.mark.parametrize('name', ['watch', 'lease'])
-def test_a_comparison_names_peer_value_and_ratio(name: str):
-    compared = [f for f in bench(name, '--vs', 'etcd') if 'peer' in f]
+@pytest.mark.parametrize(('name', 'protocol'), [('watch', 'native'), ('lease', 'native')])
+def test_a_comparison_names_peer_value_and_ratio(name: str, protocol: str):
+    compared = [f for f in bench(name, '--vs', 'etcd', '--protocol', protocol) if 'peer' in f]
     assert compared
     for figure in compared:
         assert str(figure['peer']).startswith('etcd 3.')
@@ -77,15 +75,6 @@ def test_a_comparison_names_peer_value_and_ratio(name: str):
 @pytest.mark.needs('etcd')
 def test_the_move_benchmark_goes_both_ways():
     assert [figure['metric'] for figure in bench('move') if figure['value']] == ['to_etcd_s', 'back_s']
-
-
-def test_protobuf_fields_come_back_as_they_were_written():
-    kv = message((1, b'key'), (3, 300), (5, b'\x00' * 200))
-    assert dict(fields(kv)) == {1: b'key', 3: 300, 5: bytes(200)}
-    nested = message((2, kv), (3, 1))
-    assert integer(part(nested, 2), 3) == 300
-    assert message((1, 0), (2, b'')) == b''  # zeros are left out
-    assert (integer(b'', 7), part(b'', 7)) == (0, b'')
 
 
 def test_the_table_of_the_store_says_which_targets_are_met() -> None:

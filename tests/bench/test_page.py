@@ -54,7 +54,8 @@ def test_a_benchmark_without_the_listed_figure_is_an_error_and_leaves_the_page_u
 def test_a_missed_target_is_marked_and_a_busy_machine_has_its_own_targets():
     twice = [record(2000, 'wins_per_s', bench='cas', case='16 contenders')]
     assert 'wins/s ≥ 4×: **missed**' in tables(twice)
-    assert 'wins/s ≥ 1×: met' in tables(twice, busy=True)
+    assert 'wins/s ≥ 1×: met' in tables(twice, argv=['cas', '--beside', '2'])
+    assert 'wins/s ≥' not in tables(twice, argv=['cas', '--protocol', 'etcd'])
 
 
 def test_the_picture_has_a_curve_for_each_store(tmp_path):
