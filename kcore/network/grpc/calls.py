@@ -20,7 +20,7 @@ from kcore.network.http2.fields import Field
 log = structlog.get_logger('kcore.grpc')
 
 MIB = 1024 * 1024
-CALL_UNSENT_MAX = 64 * 1024
+CALL_UNSENT_MAX = MIB
 """Unsent bytes at which a call is no longer writable."""
 CLIENT_UNSENT_MAX = 256 * MIB
 """Unsent bytes at which a connection is closed. Only replies that could not wait for `when_writable` get this far."""
@@ -223,7 +223,7 @@ class Call(ABC):
 
     @abstractmethod
     def _only(self) -> bytes:
-        """The message of a request that has ended. Raises GrpcError."""
+        """The message in the buffer of a request that has ended. Raises GrpcError, also if it is cut off."""
 
     @abstractmethod
     def _encode(self, message: bytes) -> bytes:
@@ -267,13 +267,11 @@ class Call(ABC):
             raise self._client.server.busy()
 
     def _read_end(self) -> None:
-        if not self.streams_requests:
+        if self._buffer or not self.streams_requests:
             message = self._only()
             self._buffer.clear()
             self._count_buffer()
             self.on_message(message)
-        elif self._buffer:
-            raise GrpcError(Code.INTERNAL, 'unexpected EOF')
         else:
             self.on_half_close()
 

@@ -18,33 +18,10 @@ from kcore.network.http2.fields import Field, Head
 from kcore.network.http2.frames import END_HEADERS, END_STREAM, Code, frame
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import CREDIT_MAX, STREAM_WINDOW, STREAMS_MAX, Stream
+from tests.support.wires import Wire
 
 GET = [(b':method', b'GET'), (b':scheme', b'https'), (b':path', b'/'), (b':authority', b'x')]
 OK = [(b':status', b'200')]
-
-
-class Wire(asyncio.Transport):
-    def __init__(self) -> None:
-        super().__init__()
-        self.written, self.closed, self.paused = bytearray(), False, False
-
-    def set_protocol(self, protocol: Any) -> None:
-        self.protocol = protocol
-
-    def write(self, data: Any) -> None:
-        self.written += data
-
-    def close(self) -> None:
-        self.closed = True
-
-    def is_closing(self) -> bool:
-        return self.closed
-
-    def pause_reading(self) -> None:
-        self.paused = True
-
-    def resume_reading(self) -> None:
-        self.paused = False
 
 
 class Request:

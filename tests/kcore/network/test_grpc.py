@@ -1,0 +1,262 @@
+"""The gRPC client and server with each other, on a simulated network, and with damaged input."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+import hpack
+import pytest
+
+from kcore.network.grpc import calls
+from kcore.network.grpc.calls import MIB, Budget, Call, Server
+from kcore.network.grpc.client import WINDOW_BYTES, Channel
+from kcore.network.grpc.server import GrpcConnection
+from kcore.network.grpc.status import PREFIX, Code, Ended, GrpcError, prefixed
+from kcore.network.http2 import frames
+from kcore.sim import World
+from tests.support.wires import Wire, damaged
+
+PIECE = bytes(100_000)
+
+
+class Connection(GrpcConnection):
+    def on_other_request(self, stream, head) -> None:
+        stream.reset()
+
+
+class App(asyncio.Protocol):
+    """A server with a few methods. It is also the first protocol of its connections."""
+
+    def __init__(self, world: World | None = None) -> None:
+        self.world, self.server, self.streams_max = world, Server(self.serve), 10_000
+        self.calls: list[Call] = []
+        self.sent = 0
+
+    def serve(self, path: bytes, call: Call) -> None:
+        self.calls.append(call)
+        call.streams_requests = path == b'/chat'
+        call.on_half_close = call.end
+        call.on_message = {
+            b'/echo': call.reply,
+            b'/chat': call.send,
+            b'/hold': lambda _: None,
+            b'/fail': lambda text: call.end(GrpcError(Code.NOT_FOUND, text.decode())),
+            b'/large': lambda _: call.when_writable(lambda: call.reply(self.piece())),
+            b'/reckless': lambda _: call.reply(self.piece()),
+            b'/endless': lambda _: self.pour(call),
+        }[path]
+
+    def piece(self) -> bytes:
+        self.sent += len(PIECE)
+        return PIECE
+
+    def pour(self, call: Call) -> None:
+        while call.writable:
+            call.send(self.piece())
+        call.when_writable(lambda: self.pour(call))
+
+    def connection_made(self, transport) -> None:
+        Connection(transport, self.server, self.streams_max)
+
+    async def connect(self) -> Channel:
+        channel = Channel('server', secure=False)
+        await self.world.host('client').env.net.connect(lambda: channel, 'server', 1)
+        await channel.ready()
+        return channel
+
+    @property
+    def held(self) -> tuple[int, int, int]:
+        return self.server.streams.used, self.server.received.used, self.server.unsent.used
+
+
+def simulated(test):
+    """Run a test with an `App`. Once its connections have ended, the server must hold nothing."""
+
+    def run():
+        world = World(1)
+        app = App(world)
+
+        async def main():
+            await world.host('server').env.net.listen(lambda: app, 'server', 1)
+            await test(app)
+            world.net.break_connections('server')
+            await asyncio.sleep(1)
+
+        world.run(main())
+        assert app.held == (0, 0, 0)
+        assert all(call.is_closed for call in app.calls)
+
+    return run
+
+
+async def status(awaitable) -> tuple[Code, str]:
+    with pytest.raises(GrpcError) as e:
+        await awaitable
+    return e.value.code, str(e.value)
+
+
+@simulated
+async def test_messages_of_any_size_and_errors_of_any_text_come_back(app):
+    channel = await app.connect()
+    messages = [random.Random(size).randbytes(size) for size in (0, 1, 16_379, 16_380, 70_000, 4 * MIB)]
+    assert await asyncio.gather(*(channel.unary(b'/echo', message) for message in messages)) == messages
+    assert await status(channel.unary(b'/fail', '100% ü\r\nx'.encode())) == (Code.NOT_FOUND, '100% ü\r\nx')
+    assert (await status(channel.unary(b'/bug', b'')))[0] == Code.INTERNAL
+    chat = channel.open(b'/chat')
+    for message in messages:
+        chat.send(message)
+    chat.close_send()
+    assert [await chat.read() for _ in messages] == messages
+    with pytest.raises(Ended):
+        await chat.read()
+    assert app.held == (0, 0, 0)
+
+
+@simulated
+async def test_a_client_may_open_and_cancel_thousands_of_calls_at_once(app):
+    channel = await app.connect()
+    held = [channel.open(b'/hold') for _ in range(2_500)]
+    assert await channel.unary(b'/echo', b'a') == b'a'
+    for call in held:
+        call.cancel()
+    assert await channel.unary(b'/echo', b'b') == b'b'
+    assert sum(call.code == Code.CANCELLED and call.is_closed for call in app.calls) == len(held)
+
+
+@simulated
+async def test_calls_beyond_the_limit_wait_in_the_client_or_are_refused(app):
+    app.streams_max, app.server.streams = 3, Budget(total=3, each=1)
+    first, second = await app.connect(), await app.connect()
+    assert await asyncio.gather(*(first.unary(b'/echo', b'a') for _ in range(10))) == [b'a'] * 10
+    with pytest.raises(ConnectionError):
+        await [first.open(b'/hold') for _ in range(4)][-1].read()
+    kept, refused = second.open(b'/chat'), second.open(b'/chat')
+    with pytest.raises(ConnectionError):
+        await refused.read()
+    kept.send(b'a')
+    assert await kept.read() == b'a'
+
+
+@simulated
+async def test_a_deadline_ends_a_call_at_the_server(app):
+    channel, clock = await app.connect(), asyncio.get_running_loop().time
+    began = clock()
+    assert (await status(channel.unary(b'/hold', b'', [(b'grpc-timeout', b'2M')])))[0] == Code.DEADLINE_EXCEEDED
+    assert 120 < clock() - began < 121
+    assert await status(channel.unary(b'/hold', b'', [(b'grpc-timeout', b'2')])) == (13, 'malformed grpc-timeout')
+
+
+@simulated
+async def test_a_bad_request_is_refused_by_its_first_bytes(app):
+    channel = await app.connect()
+    for body, text in (
+        (PREFIX.pack(0, 1 << 31), r'larger than max \(2147483648 vs. 4194304\)'),
+        (PREFIX.pack(1, 1), 'Decompressor is not installed'),
+        (prefixed(b'a') * 2, 'takes one request'),
+    ):
+        call = channel.open(b'/echo')
+        [*channel.streams.values()][-1].send(body)
+        with pytest.raises(GrpcError, match=text):
+            await call.read()
+    assert (channel.streams, app.held) == ({}, (0, 0, 0))
+
+
+@simulated
+async def test_incomplete_requests_are_bounded_and_leave_room_for_other_clients(app):
+    app.server.received = Budget(total=MIB, each=2 * len(PIECE))
+    greedy, modest = await app.connect(), await app.connect()
+    opened = [greedy.open(b'/echo') for _ in range(30)]
+    for stream in greedy.streams.values():
+        stream.send(PREFIX.pack(0, MIB) + PIECE)
+    await asyncio.sleep(1)
+    assert 0.9 * MIB < app.server.received.used <= MIB
+    assert {call.end.code for call in opened if call.end} == {Code.RESOURCE_EXHAUSTED}
+    assert await modest.unary(b'/echo', PIECE) == PIECE
+
+
+@simulated
+async def test_a_call_that_is_not_read_pauses_alone_and_goes_on_later(app):
+    channel = await app.connect()
+    call = channel.open(b'/endless')
+    call.send(b'', last=True)
+    await asyncio.sleep(10)
+    paused_at = app.sent
+    assert paused_at < 2 * WINDOW_BYTES
+    assert await channel.unary(b'/echo', b'a') == b'a'
+    for _ in range(paused_at // len(PIECE) + 10):
+        assert await call.read() == PIECE
+
+
+@simulated
+async def test_replies_are_not_computed_for_a_client_that_does_not_read(app):
+    app.server.unsent = Budget(total=MIB, each=len(PIECE))
+    channel = await app.connect()
+    channel.transport.pause_reading()
+    replies = asyncio.gather(*(channel.unary(b'/large', b'') for _ in range(100)))
+    await asyncio.sleep(10)
+    assert app.sent < 2 * MIB
+    assert await (await app.connect()).unary(b'/large', b'') == PIECE
+    channel.transport.resume_reading()
+    assert await replies == [PIECE] * 100
+    assert app.held == (0, 0, 0)
+
+
+@simulated
+async def test_requests_of_a_stream_are_not_taken_while_its_replies_are_not_read(app):
+    call = (await app.connect()).open(b'/chat')
+    for _ in range(100):
+        call.send(PIECE)
+    await asyncio.sleep(10)
+    assert app.server.unsent.used < 2 * MIB
+    for _ in range(100):
+        assert await call.read() == PIECE
+
+
+@simulated
+async def test_a_client_that_reads_none_of_many_large_replies_is_dropped(app):
+    channel = await app.connect()
+    channel.transport.pause_reading()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(calls, 'CLIENT_UNSENT_MAX', MIB)
+        ends = await asyncio.gather(*(channel.unary(b'/reckless', b'') for _ in range(20)), return_exceptions=True)
+    assert all(isinstance(end, ConnectionError) for end in ends)
+
+
+def requests(paths: list[bytes], tokens: list[bytes]) -> bytes:
+    """Calls whose headers are compressed with a table, as Go's are."""
+    encoder, out = hpack.Encoder(), frames.PREFACE + frames.settings({})
+    for n, (path, token) in enumerate(zip(paths, tokens, strict=True)):
+        block = encoder.encode([
+            (':method', 'POST'), (':scheme', 'http'), (':path', path), ('content-type', 'application/grpc'),
+            ('token', token),
+        ], huffman=False)  # fmt: skip
+        out += frames.header_frames(2 * n + 1, block, end=False)
+        out += frames.frame(frames.DATA, frames.END_STREAM, 2 * n + 1, prefixed(b'text'))
+    return out
+
+
+async def test_the_same_bytes_are_other_headers_once_the_table_has_changed():
+    rng, app = random.Random(1), App()
+    tokens = [token for _ in range(20) for token in [rng.choice(b'abcdefgh').to_bytes() * 900] * 3]
+    Connection(Wire(), app.server, 100).data_received(requests([b'/echo'] * len(tokens), tokens))
+    assert [call.metadata[b'token'] for call in app.calls] == tokens
+
+
+async def test_damaged_requests_and_replies_raise_nothing_and_leave_nothing_behind():
+    paths, rng = [b'/echo', b'/chat', b'/fail', b'/hold'], random.Random(1)
+    asked = requests(paths, [b't'] * 4)
+    Connection(wire := Wire(), App().server, 100).data_received(asked)
+    await asyncio.sleep(0)
+    for _ in range(200):
+        app, channel = App(), Channel('server', secure=False)
+        app.server.explain = lambda e: GrpcError(Code.UNKNOWN, '') if isinstance(e, KeyError | UnicodeError) else None
+        channel.connection_made(Wire())
+        opened = [*map(channel.open, paths)]
+        for side, data in ((Connection(Wire(), app.server, 100), asked), (channel, wire.written)):
+            for piece in damaged(data, rng):
+                side.data_received(piece)
+            side.connection_lost(None)
+        assert app.held == (0, 0, 0)
+        assert all(call.is_closed for call in app.calls)
+        assert all(call.end for call in opened)
