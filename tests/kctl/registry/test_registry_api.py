@@ -238,9 +238,18 @@ async def test_an_old_blob_that_a_client_has_just_found_outlives_the_sweep(serve
     await served.put('app', '1', document)
 
 
-async def test_the_directory_opens_again_but_not_after_a_newer_release(served):
-    image, root = await served.image('app', '1', 'one'), served.storage.files.root
-    assert Storage(served.env, root).manifest('app', '1').document.digest == image['digest']
+async def test_a_directory_of_version_1_opens_and_one_of_a_newer_release_is_refused(served):
+    root, text = served.storage.files.root, json.dumps(index()).encode()
+    name = digest_of(text).removeprefix('sha256:')
+    for path, content in {
+        'version': b'{"version": 1}',
+        f'blobs/{name}': text,
+        'repositories/team+app/tags/1': digest_of(text).encode(),
+        f'repositories/team+app/manifests/{name}': json.dumps({'mediaType': INDEX, 'kind': 'tagged'}).encode(),
+    }.items():
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+        (root / path).write_bytes(content)
+    assert Storage(served.env, root).manifest('team/app', '1').document.text == text
     write_state(served.env.disk, root / 'version', {'version': 2})
     with pytest.raises(DataLost, match='newer release'):
         Storage(served.env, root)
