@@ -7,10 +7,12 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 
 import click
 
+from kcore import imports
 from kcore.env import RealClock
 from kcore.meta.gvk import checked
 from kcore.meta.objects import Obj
@@ -41,9 +43,25 @@ class Node:
         return f'/api/v1/nodes/{self.name}/proxy/images'
 
 
-@click.group('image', cls=Commands)
+class ImageCommands(Commands):
+    """Imports the builder only for its own commands."""
+
+    BUILDER = ('build', 'prune')
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return sorted((*self.commands, *self.BUILDER))
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if cmd_name not in self.BUILDER:
+            return super().get_command(ctx, cmd_name)
+        with imports.quickly():
+            found: click.Command = getattr(import_module('kctl.verbs.image_build'), cmd_name)
+        return found
+
+
+@click.group('image', cls=ImageCommands)
 def command() -> None:
-    """Load, list, pull and remove the images on the nodes of a Kubeling cluster."""
+    """Build, load, list, pull and remove the images on the nodes of a Kubeling cluster."""
 
 
 @command.command(cls=Verb)
@@ -169,7 +187,12 @@ def _by_name(images: Sequence[ArchivedImage], name: str | None) -> list[list[Arc
     return list(groups.values())
 
 
-def _load(platforms: Sequence[ArchivedImage], node: Node) -> None:
+def load_images(images: Sequence[ArchivedImage], targets: Sequence[Node], report: Callable[[str], None] = say) -> int:
+    """Load images that have their names, and return the exit code. Raises ImageError."""
+    return max(_each(targets, partial(_load, platforms, report=report)) for platforms in _by_name(images, None))
+
+
+def _load(platforms: Sequence[ArchivedImage], node: Node, report: Callable[[str], None] = say) -> None:
     try:
         image = best(((image.platform, image) for image in platforms), node.architecture)
     except ImageError:
@@ -194,7 +217,7 @@ def _load(platforms: Sequence[ArchivedImage], node: Node) -> None:
             progress.show(f'{sent // MB} of {total // MB} MB sent')
 
     progress.follow(node.http.lines(f'{node.path}/load', {'header': len(header)}, body=body()))
-    say(f'{node.name}: loaded {", ".join(image.names)} ({len(layers)} of {len(image.layers)} layers sent)')
+    report(f'{node.name}: loaded {", ".join(image.names)} ({len(layers)} of {len(image.layers)} layers sent)')
 
 
 def _pull(image: str, node: Node) -> None:

@@ -44,7 +44,6 @@ HABITS = {
     'export logs': _LOGS,
     'get clusters': _LIST,
     'get kubeconfig': _KUBECONFIG,
-    'image build': LOAD_IMAGE,
     'ip': '`kctl get nodes -o wide` shows the addresses of the nodes.',
     'kubectl': 'kctl has the verbs of kubectl itself, as in `kctl get pods`.',
     'load': LOAD_IMAGE,

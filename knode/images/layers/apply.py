@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from knode.images.layers import tar
@@ -34,12 +35,24 @@ class Applied:
     """Entries whose user or group this node has no id for; root takes its place."""
 
 
+def _chown(path: bytes, uid: int, gid: int) -> bool:
+    """Give a file its owner. Returns False if this node lacks one of the ids."""
+    try:
+        os.chown(path, uid, gid, follow_symlinks=False)
+    except OSError as e:
+        if e.errno not in {errno.EINVAL, errno.EOVERFLOW}:
+            raise
+        return False
+    return True
+
+
 @dataclass(slots=True)
 class Applier:
     """Writes a layer's entries. With `own` it gives files their owners, which needs more than one user id."""
 
     own: bool
     entries_max: int
+    chown: Callable[[bytes, int, int], bool] = _chown
     done: Applied = field(default_factory=Applied)
     _made: set[bytes] = field(default_factory=set)
     """Paths of this layer, with their parents."""
@@ -158,10 +171,10 @@ class Applier:
 
     def _set_metadata(self, path: bytes, entry: tar.Entry) -> None:
         """Set the owner first, then the rest, because chown clears set-uid bits and file capabilities."""
-        if self.own and not _chown(path, entry.uid, entry.gid):
+        if self.own and not self.chown(path, entry.uid, entry.gid):
             self.done.unmapped += 1
-            if not _chown(path, entry.uid, -1):
-                _chown(path, -1, entry.gid)
+            if not self.chown(path, entry.uid, -1):
+                self.chown(path, -1, entry.gid)
         if entry.kind != tar.LINK:
             os.chmod(path, entry.mode)
         for name, value in entry.xattrs.items():
@@ -173,17 +186,6 @@ class Applier:
 
 def _absolute(name: bytes) -> bytes:
     return os.path.normpath(b'/' + name).replace(b'//', b'/')
-
-
-def _chown(path: bytes, uid: int, gid: int) -> bool:
-    """Give a file its owner. Returns False if this node lacks one of the ids."""
-    try:
-        os.chown(path, uid, gid, follow_symlinks=False)
-    except OSError as e:
-        if e.errno not in {errno.EINVAL, errno.EOVERFLOW}:
-            raise
-        return False
-    return True
 
 
 def _write(file: int, data: bytes) -> None:

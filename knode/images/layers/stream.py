@@ -47,7 +47,7 @@ class LayerStream:
         self._hash = hashlib.sha256()
         self._input = packed.read(INPUT_BYTES)
         self._magic = _ZSTD if _ZSTD.match(self._input) else _GZIP
-        self._new, self._error = _zstd() if self._magic is _ZSTD else (_Gzip, zlib.error)
+        self._new, self._error = zstd() if self._magic is _ZSTD else (_Gzip, zlib.error)
         self._member: Decompressor | None = None
         self.compressed = bool(self._magic.match(self._input))
         self.position = 0
@@ -122,6 +122,6 @@ class _Gzip:
         return self._zlib.decompress(self._zlib.unconsumed_tail or data, max_length)
 
 
-def _zstd() -> tuple[Callable[[], Decompressor], type[Exception]]:
+def zstd() -> tuple[Callable[[], Decompressor], type[Exception]]:
     module = import_module('compression.zstd' if sys.version_info >= (3, 14) else 'backports.zstd')
     return module.ZstdDecompressor, module.ZstdError

@@ -66,17 +66,23 @@ class Repository:
         self.marks: tuple[str, ...] = ()
         """The marks of the logins that hosts have asked for so far."""
 
-    async def request(self, method: str, path: str, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
-        """A successful response, which the caller reads or releases. path: relative to the repository.
+    async def request(
+        self, method: str, path: str | URL, headers: Mapping[str, str], body: Callable[[], object] = lambda: None
+    ) -> aiohttp.ClientResponse:
+        """A successful response, which the caller reads or releases. Raises RegistryUnreachable, RegistryRefused.
 
-        Raises RegistryUnreachable, RegistryRefused.
+        path:  relative to the repository, or the location that the registry has named for an upload.
+        body:  returns the body anew for each attempt.
         """
-        url = self.endpoint.url.origin() / 'v2' / self._name / path
+        if isinstance(path, URL):
+            self._check_target(url := path)
+        else:
+            url = self.endpoint.url.origin() / 'v2' / self._name / path
         if self.endpoint.stands_for:
             url = url.with_query(ns=self.endpoint.stands_for)
         for attempt in range(TRIES_MAX):
             try:
-                answer = await self._follow(url, lambda to: self._authorized(method, to, headers))
+                answer = await self._follow(url, lambda to: self._authorized(method, to, headers, body))
             except ValueError as e:
                 raise RegistryRefused(f'{self.endpoint.url} sent an invalid URL or token: {e}') from e
             except RegistryUnreachable as e:
@@ -103,13 +109,15 @@ class Repository:
         finally:
             answer.close()
 
-    async def _authorized(self, method: str, url: URL, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
+    async def _authorized(
+        self, method: str, url: URL, headers: Mapping[str, str], body: Callable[[], object]
+    ) -> aiohttp.ClientResponse:
         """One request to one host, repeated if that host asks for credentials."""
         origin = url.origin()
 
         async def send() -> aiohttp.ClientResponse:
             shown = self._authorizations.get(origin)
-            return await self._send(method, url, {**headers, 'Authorization': shown} if shown else headers)
+            return await self._send(method, url, {**headers, 'Authorization': shown} if shown else headers, body())
 
         used = self._authorizations.get(origin)
         answer = await send()
@@ -194,12 +202,12 @@ class Repository:
         return self.endpoint.url.scheme == 'http' or self._web.hosts.plain(url.authority)
 
     async def _send(
-        self, method: str, url: URL, headers: Mapping[str, str], form: Mapping[str, str] | None = None
+        self, method: str, url: URL, headers: Mapping[str, str], body: object = None
     ) -> aiohttp.ClientResponse:
         proxy = proxy_of(url)
         try:
             return await self._web.http.request(
-                method, url, headers={**_HEADERS, **headers}, data=form, allow_redirects=False, timeout=_TIMEOUT,
+                method, url, headers={**_HEADERS, **headers}, data=body, allow_redirects=False, timeout=_TIMEOUT,
                 proxy=proxy if proxy and proxy.scheme not in SOCKS else None,
             )  # fmt: skip
         except (aiohttp.ClientError, TimeoutError) as e:

@@ -185,9 +185,14 @@ def chain_ids(diff_ids: Sequence[str]) -> tuple[str, ...]:
     return tuple(chain)
 
 
+def architecture_of(processor: str) -> str:
+    """The name that images have for a processor, such as amd64 for x86_64."""
+    return _ALIASES.get(processor, processor)
+
+
 def _platform(document: Obj) -> str:
     system, processor = (str(document.get(key) or '').lower() for key in ('os', 'architecture'))
-    return f'{system or "linux"}/{_ALIASES.get(processor, processor)}' if system or processor else ''
+    return f'{system or "linux"}/{architecture_of(processor)}' if system or processor else ''
 
 
 def _texts(found: Any) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ class Resolved:
     """Digest of the index if there is one, else of the manifest."""
     manifest: Manifest
     config: ImageConfig
+    config_text: bytes
 
 
 class Documents(Protocol):
@@ -39,11 +40,11 @@ async def resolve(repository: Documents, reference: Reference, architecture: str
             unlabelled = not manifests.platform_of_entry(entry)
             document, _digest = await _document(repository, Descriptor.of(entry).digest)
     manifest = manifests.manifest(document)
-    config = manifests.config(await _blob(repository, manifest.config))
+    config = manifests.config(text := await _blob(repository, manifest.config))
     if unlabelled:
         config = manifests.best([(config.platform, config)], architecture)
     manifests.check_runnable(config, len(manifest.layers))
-    return Resolved(digest, manifest, config)
+    return Resolved(digest, manifest, config, text)
 
 
 async def current_digest(repository: Repository, reference: Reference) -> str:

@@ -21,7 +21,7 @@ CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x10000000, 0x20000000, 0x40000000
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
 """Flags of mount(2). The MOUNT_ATTR flags have the same values."""
 MS_BIND, MS_REC, MS_PRIVATE, MS_SLAVE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 19, 1 << 20
-RESOLVE_BENEATH, RESOLVE_IN_ROOT = 8, 16
+RESOLVE_NO_MAGICLINKS, RESOLVE_NO_SYMLINKS, RESOLVE_BENEATH, RESOLVE_IN_ROOT = 2, 4, 8, 16
 AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 _MNT_DETACH, _MOUNT_ATTR_IDMAP = 2, 0x100000
@@ -246,8 +246,8 @@ def close_descriptors(*, but: Iterable[int]) -> None:
         first = kept + 1
 
 
-def open_path(directory: int, path: str, resolve: int) -> int:
-    """Open a path with O_PATH; -1 if it does not exist. Raises OSError."""
-    how = _OpenHow(flags=os.O_PATH | os.O_CLOEXEC, mode=0, resolve=resolve)
+def open_path(directory: int, path: str, resolve: int, flags: int | None = None) -> int:
+    """Open a path, by default with O_PATH; -1 if it does not exist. Raises OSError."""
+    how = _OpenHow(flags=(os.O_PATH if flags is None else flags) | os.O_CLOEXEC, mode=0, resolve=resolve)
     fd = int(_syscall(NUMBERS['openat2'], directory, _bytes(path), ctypes.byref(how), ctypes.sizeof(how)))
     return fd if fd < 0 and ctypes.get_errno() == errno.ENOENT else _done(fd, path)

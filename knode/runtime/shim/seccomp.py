@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from knode.runtime.shim.syscalls import AUDIT_ARCH, NUMBERS
 
-ALLOW, NOTIFY, ERRNO = 0x7FFF0000, 0x7FC00000, 0x00050000
+ALLOW, TRACE, NOTIFY, ERRNO = 0x7FFF0000, 0x7FF00000, 0x7FC00000, 0x00050000
 _LOAD, _EQUAL, _GREATER, _ANY_BIT, _RETURN = 0x20, 0x15, 0x25, 0x45, 0x06
 _NUMBER, _ARCH, _FIRST_ARGUMENT = 0, 4, 16
 """Offsets in struct seccomp_data."""
@@ -54,6 +54,13 @@ def answer_if(call: str, arguments: Mapping[int, int], action: int) -> bytes:
     for place, value in arguments.items():
         rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_EQUAL, 0, len(rule) // 8, value) + rule
     return _op(_EQUAL, 0, len(rule) // 8, NUMBERS[call]) + rule
+
+
+def answer_if_any(call: str, place: int, flags: int, action: int) -> bytes:
+    """Like `answer`, if the argument at this place has one of these flags. Otherwise the call is allowed."""
+    rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_ANY_BIT, 0, 1, flags)
+    rule += _op(_RETURN, 0, 0, action) + _op(_RETURN, 0, 0, ALLOW)
+    return _op(_EQUAL, 0, len(rule) // 8, NUMBERS[call]) + rule if call in NUMBERS else b''
 
 
 def program(*rules: bytes, foreign: int) -> bytes:

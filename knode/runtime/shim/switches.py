@@ -33,7 +33,7 @@ PART_OF_SWITCH = frozenset((
 ))  # fmt: skip
 """Calls that do not end a switch: setpriv changes its user, raises its capabilities, and then changes its group."""
 _OWNER = 24 if AARCH64 else 28
-_OWNER_PLACES = {
+OWNER_PLACES = {
     'stat': (1, _OWNER), 'lstat': (1, _OWNER), 'fstat': (1, _OWNER), 'newfstatat': (2, _OWNER), 'statx': (4, 20),
 }  # fmt: skip
 """Call → the argument that points to its result, and the offset of the owner and group in that."""
@@ -272,8 +272,8 @@ def _correct(t: Thread, call: str, entry: Stop) -> None:
     elif call in {'getresuid', 'getresgid'}:
         for address, number in zip(entry.arguments, ids, strict=False):
             kernel.write_memory(t.tid, address, struct.pack('I', number))
-    elif call in _OWNER_PLACES and t.crowded:
-        argument, offset = _OWNER_PLACES[call]
+    elif call in OWNER_PLACES and t.crowded:
+        argument, offset = OWNER_PLACES[call]
         owner = struct.pack('II', t.ids.uids.effective, t.ids.gids.effective)
         kernel.write_memory(t.tid, entry.arguments[argument] + offset, owner)
     elif call == 'capset':

@@ -1,4 +1,4 @@
-"""Numbers of the system calls that the shim makes, filters or traces.
+"""Numbers of the system calls that the shim and the image builder make, filter or trace.
 
 Source: the kernel's asm/unistd_64.h (x86-64), asm-generic/unistd.h (aarch64) and linux/audit.h; a test compares them.
 """
@@ -32,6 +32,10 @@ TABLE: dict[str, tuple[int, int | None]] = {
     'getsockopt': (55, 209), 'gettid': (186, 178), 'getuid': (102, 174), 'lstat': (6, None), 'newfstatat': (262, 79),
     'prctl': (157, 167), 'process_vm_readv': (310, 270), 'process_vm_writev': (311, 271), 'ptrace': (101, 117),
     'stat': (4, None), 'statx': (332, 291),
+    'access': (21, None), 'creat': (85, None), 'faccessat': (269, 48), 'faccessat2': (439, 439), 'fsetxattr': (190, 7),
+    'getgroups': (115, 158), 'lsetxattr': (189, 6), 'mkdir': (83, None), 'mkdirat': (258, 34), 'mknod': (133, None),
+    'mknodat': (259, 33), 'open': (2, None), 'openat': (257, 56), 'setxattr': (188, 5), 'symlink': (88, None),
+    'symlinkat': (266, 36),
 }  # fmt: skip
 """Name → (x86-64, aarch64); None: that architecture has no such call."""
 AUDIT_ARCHES = (0xC000003E, 0xC00000B7)

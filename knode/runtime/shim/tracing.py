@@ -18,11 +18,12 @@ ALL_CHILDREN = 0x40000000
 """The option of waitpid(2) that includes threads."""
 AT_CALL = signal.SIGTRAP | 0x80
 """The signal number of a stop at a system call."""
-BIRTHS, EXEC, PAUSE = (1, 2, 3), 4, 128
-"""The events of other stops: fork, vfork and clone; exec; an interruption or a stop by job control."""
+BIRTHS, EXEC, FILTERED, PAUSE = (1, 2, 3), 4, 7, 128
+"""Other stops: fork, vfork and clone; exec; a seccomp filter; an interruption or a stop by job control."""
 _DETACH, _SYSCALL, _GET_MESSAGE, _GET_REGISTERS, _SET_REGISTERS = 17, 24, 0x4201, 0x4204, 0x4205
 _SEIZE, _INTERRUPT, _LISTEN, _GET_MASK, _SET_MASK, _GET_CALL = 0x4206, 0x4207, 0x4208, 0x420A, 0x420B, 0x420E
-_OPTIONS = 0x1F  # marked stops at calls, and the events above
+_OPTIONS = 0x1F  # marked stops at calls, births and exec
+_CONTINUE, _FILTER_OPTION = 7, 0x80
 _GENERAL, _ARM_CALL, _X86_CALL = 1, 0x404, 15
 _STOP = struct.Struct('=B3xI8xQq6Q')
 _RESTARTS = range(-516, -511)
@@ -62,6 +63,24 @@ class Tracee:
     def resume(self, number: int = 0) -> None:
         """Let it run to its next stop, and deliver the signal `number` if that is not 0."""
         kernel.trace(_SYSCALL, self.tid, 0, number)
+
+    def seize_filtered(self) -> None:
+        """Begin to trace the calls that a seccomp filter selects. Raises PermissionError."""
+        kernel.trace(_SEIZE, self.tid, 0, _OPTIONS | _FILTER_OPTION)
+
+    def run(self, number: int = 0) -> None:
+        """Like `resume`, but it stops at no call that the filter does not select."""
+        kernel.trace(_CONTINUE, self.tid, 0, number)
+
+    def skip(self, result: int) -> None:
+        """Give the call at which the filter has stopped it this result, without making it."""
+        registers = self._registers()
+        registers[_RESULT] = result
+        if AARCH64:
+            kernel.trace_set(_SET_REGISTERS, self.tid, _ARM_CALL, bytearray(struct.pack('i', -1)))
+        else:
+            registers[_X86_CALL] = -1
+        self._set(registers)
 
     def stay_stopped(self) -> None:
         kernel.trace(_LISTEN, self.tid)

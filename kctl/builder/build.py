@@ -1,0 +1,293 @@
+"""Carries out a plan. Each step that the cache does not know runs on the layers below it, and adds one.
+
+A step's key covers the key and the result of the step before it, the step itself, and the content of the files that it
+reads. It covers no secret and no proxy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import astuple, dataclass, field, replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from kctl.builder import cache as caches
+from kctl.builder import images, layers, running
+from kctl.builder.cache import FACTS, Cache, key_of
+from kctl.builder.copying import Copier
+from kctl.builder.errors import BuildError, at
+from kctl.builder.forks import forked, isolated
+from kctl.builder.images import Image, Layer
+from kctl.builder.inputs import Input, Inputs, Registries
+from kctl.builder.layers import Trees
+from kctl.builder.owners import Owners
+from kctl.builder.progress import Progress
+from kctl.builder.running import Spec, Surroundings, mount_spec
+from kctl.builder.sources import Pick
+from kctl.builder.steps import Copy, Files, Mount, Run, Stage, Step
+from knode.images.layers.overlay import FILES
+from knode.images.layers.tree import remove
+from knode.images.registry.manifests import LAYERS_MAX
+from knode.node.errors import ImageError
+from knode.node.linux import userns
+from knode.node.linux.userns import Ids
+
+IDS_VARIABLE = 'KUBELING_BUILD_IDS'
+_EPOCH = '1970-01-01T00:00:00Z'
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    registries: Registries = field(default_factory=Registries)
+    around: Surroundings = field(default_factory=Surroundings)
+    no_cache: bool = False
+    created: datetime | None = None
+    """The time that the image and its history show in place of the real ones."""
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """A stage after some of its steps."""
+
+    layers: tuple[Layer, ...] = ()
+    key: str = ''
+    history: tuple[Obj, ...] = ()
+    created: str = _EPOCH
+
+
+def available_ids() -> Ids:
+    """Raises BuildError."""
+    if sys.platform != 'linux':
+        raise BuildError('building images needs Linux')
+    if (ids := userns.available()) is None:
+        raise BuildError('building images needs user namespaces, which this machine refuses; see docs/containers.md')
+    return ids
+
+
+@contextmanager
+def builder(env: Env, options: Options, progress: Progress) -> Iterator[Builder]:
+    """A builder with the cache, which is trimmed when the block ends. Raises BuildError."""
+    most_bytes, best = caches.size_bytes(), available_ids()
+    if (chosen := os.environ.get(IDS_VARIABLE) or best) not in {best, Ids.SINGLE}:
+        raise BuildError(f'{IDS_VARIABLE} must be {" or ".join(dict.fromkeys((best, Ids.SINGLE)))} on this machine')
+    with at(0), caches.opened(env) as cache, ExitStack() as stack:
+        began_ns = cache.draft().stat().st_mtime_ns
+        stack.callback(isolated, best, partial(remove, str(cache.drafts)))
+        stack.callback(cache.trim, most_bytes, kept_since_ns=began_ns)
+        inputs = Inputs(cache, Ids(chosen), options.registries, progress, stack)
+        yield Builder(cache, Ids(chosen), inputs, options, progress)
+
+
+def prune(env: Env) -> int:
+    """Empty the cache as soon as no build runs. Returns the bytes freed. Raises BuildError."""
+    ids = available_ids()
+    with at(0), caches.opened(env) as cache:
+        freed = cache.trim(0, kept_since_ns=sys.maxsize, wait=True)
+        isolated(ids, partial(remove, str(cache.drafts)))
+    return freed
+
+
+class Builder:
+    """Methods raise BuildError, ImageError and OSError."""
+
+    def __init__(self, cache: Cache, ids: Ids, inputs: Inputs, options: Options, progress: Progress) -> None:
+        self.cache, self.inputs, self._ids, self._options, self._progress = cache, inputs, ids, options, progress
+        self._trees = Trees(cache, ids)
+        self._mounts = cache.root / f'mounts-{ids}'
+        self._done: dict[Stage, State] = {}
+
+    def build(self, stages: Sequence[Stage]) -> Image:
+        """Build the stages of a plan, and return the image of the last."""
+        self._prepare()
+        for stage in stages:
+            state, number = self._begin(stage), 0
+            count = sum(step.action is not None for step in stage.steps)
+            for step in stage.steps:
+                if step.action is None:
+                    state = self._after(state, step, None)
+                    continue
+                number += 1
+                with at(step.line), self._progress.step(f'[{f"{stage.name} {number}".lstrip()}/{count}] {step.text}'):
+                    state = self._change(state, step)
+            self._done[stage] = state
+        state = self._done[stages[-1]]
+        if not state.layers:  # a container needs one
+            digest, size = images.store(self.cache, [layers.END])
+            state = self._after(state, Step(0, '', None), Layer(digest, size, digest))
+        rootfs = {'type': 'layers', 'diff_ids': [layer.diff_id for layer in state.layers]}
+        document = stages[-1].document | {'created': self._time(state), 'history': state.history, 'rootfs': rootfs}
+        return Image(images.encode(document), state.layers)
+
+    def export(self, image: Image, directory: Path) -> None:
+        """Copy an image's files into a directory of the machine. They belong to the caller."""
+
+        def work() -> None:
+            picks = self._trees.source(image.layers).pick(Files(Stage('', None, {}), '/'))
+            self._copy_into(directory, picks, Copy((), '/', '0:0'))
+
+        directory.mkdir(parents=True, exist_ok=True)
+        isolated(self._ids, work)
+
+    def _prepare(self) -> None:
+        """Check once for each cache that the kernel mounts overlays in it."""
+        if self._trees.directory.exists() and self._mounts.exists():
+            return
+        from knode.images.layers import unpacker  # noqa: PLC0415 — only the first build needs it
+
+        try:
+            asyncio.run(unpacker.call(self.cache.env, self._ids, 'probe', draft=str(self.cache.draft())))
+        except (ImageError, OSError) as e:
+            raise BuildError(
+                f'the cache {self.cache.root.parent} cannot hold layers: {getattr(e, "strerror", e)}; '
+                f'name a directory on a local disk in {caches.DIRECTORY_VARIABLE}'
+            ) from e
+        for directory in (self._trees.directory, self._mounts):
+            directory.mkdir(0o700, exist_ok=True)
+
+    def _begin(self, stage: Stage) -> State:
+        if not isinstance(base := stage.base, Image):
+            return self._done[base] if base else State()
+        history, created = base.document.get('history'), str(base.document.get('created') or _EPOCH)
+        if not isinstance(history, list) or not history:  # readers expect an entry for each layer, or none at all
+            history = [{'created': created} for _ in base.layers]
+        return State(base.layers, key_of([layer.diff_id for layer in base.layers]), tuple(history), created)
+
+    def _time(self, state: State) -> str:
+        return _text(self._options.created) if self._options.created else state.created
+
+    def _after(self, state: State, step: Step, layer: Layer | None) -> State:
+        entry = {'created': self._time(state), 'created_by': step.text} | ({} if layer else {'empty_layer': True})
+        return replace(state, layers=(*state.layers, layer) if layer else state.layers, history=(*state.history, entry))
+
+    def _change(self, state: State, step: Step) -> State:
+        """Do a step that may change files, or find its result in the cache."""
+        assert step.action is not None
+        facts, work = (self._run(step.action) if isinstance(step.action, Run) else self._copy(step.action))  # fmt: skip
+        key = key_of(self._ids, state.key, facts)
+        result = {} if self._options.no_cache else self.cache.recall(key)
+        if result and (not result['layer'] or self.cache.has_blob(*result['layer'][:2])):
+            self._progress.say('  cached')
+        else:
+            made, stale = isolated(self._ids, partial(self._in_draft, state.layers, work), self._progress.output)
+            result = {'layer': made, 'created': _text(self.cache.env.clock.wall())}
+            if not stale:
+                self.cache.record(key, result)
+        layer = Layer(*result['layer']) if result['layer'] else None
+        if layer and len(state.layers) == LAYERS_MAX:
+            raise BuildError(f'the image would have more than {LAYERS_MAX} layers')
+        return self._after(replace(state, key=key_of(key, layer), created=result['created']), step, layer)
+
+    def _in_draft(self, below: Sequence[Layer], work: Work) -> tuple[Layer | None, bool]:
+        stack, draft = self._trees.stack(below), self.cache.draft()
+        links, stale = work(stack, draft)
+        return self._trees.commit(draft, below, links), stale
+
+    def _input(self, source: Files) -> Input:
+        return self.inputs.of(source, lambda stage: self._done[stage].layers)
+
+    # --- COPY, ADD and WORKDIR
+
+    def _copy(self, step: Copy) -> tuple[object, Work]:
+        inputs = [self.inputs.of(source, lambda stage: self._done[stage].layers) for source in step.sources]
+
+        def copy(stack: layers.Stack, draft: Path) -> Result:
+            picks, copier = [pick for found in inputs for pick in found.picks()], Copier(step, stack.owners)
+            stack.enter(draft)
+            copier.copy(picks)
+            return stack.owners.links, copier.stale
+
+        unpacked = [getattr(source, 'unpack', False) for source in step.sources]
+        facts = [found.digest for found in inputs], unpacked, step.destination, step.chown, step.chmod
+        return facts, lambda stack, draft: forked(partial(copy, stack, draft))
+
+    def _copy_into(self, directory: Path, picks: list[Pick], step: Copy) -> bool:
+        """Copy files with a directory as the root. Returns whether they have changed since they were picked."""
+
+        def copy() -> bool:
+            copier = Copier(step, Owners(self._ids is not Ids.SINGLE, {}))
+            sys.meta_path.clear()  # an import would now run code of the image
+            os.chroot(directory)
+            os.chdir('/')
+            copier.copy(picks)
+            return copier.stale
+
+        return bool(forked(copy))
+
+    # --- RUN
+
+    def _run(self, step: Run) -> tuple[object, Work]:
+        inputs = {mount: self._input(mount.files) for mount in step.mounts if mount.files}
+
+        def run(stack: layers.Stack, draft: Path) -> Result:
+            stale, specs = False, []
+            kept = {
+                mount: self._cache_mount(mount, inputs.get(mount)) for mount in step.mounts if mount.kind == 'cache'
+            }
+            for entry in sorted({entry for mount, entry in kept.items() if mount.locked}):
+                _lock(entry)
+            for number, mount in enumerate(step.mounts):
+                if mount.kind == 'cache':
+                    specs.append(mount_spec(kept[mount] / FILES, mount.target, read_only=mount.read_only))
+                elif mount.kind == 'bind':
+                    spec, changed = self._bind(mount, inputs[mount], draft / f'bind-{number}')
+                    specs.append(spec)
+                    stale |= changed
+            try:
+                return forked(partial(running.run, step, stack, draft, specs, self._options.around)), stale
+            finally:
+                for entry in kept.values():
+                    self.cache.write(entry / FACTS, {'bytes': layers.disk_bytes(entry)})
+
+        mounts = [(*astuple(replace(m, files=None)), m in inputs and inputs[m].digest) for m in step.mounts]
+        return (step.argv, step.env, step.user, step.cwd, step.offline, step.script and step.script.text, mounts), run
+
+    def _bind(self, mount: Mount, found: Input, directory: Path) -> tuple[Spec, bool]:
+        """A stage's layers if the mount is read-only, else a copy, which has no ignored file and takes any writes."""
+        assert mount.files is not None
+        directory.mkdir()
+        origin = mount.files.origin
+        if mount.read_only and isinstance(origin, Stage) and (below := self._done[origin].layers):
+            stacked = self._trees.stack(below).directories
+            return mount_spec(
+                directory, mount.target, read_only=True, layers=stacked, sub_path=mount.files.pattern
+            ), False
+        stale = self._copy_into(directory, found.picks(), Copy((mount.files,), f'/{FILES}'))
+        return mount_spec(directory / FILES, mount.target, read_only=mount.read_only), stale
+
+    def _cache_mount(self, mount: Mount, first: Input | None) -> Path:
+        """The entry of a cache mount, which is created at its first use."""
+        entry = self._mounts / key_of(mount.id, mount.uid, mount.gid, mount.mode, first and first.digest)
+        if not self.cache.use(entry):
+            draft = self.cache.draft()
+            self._copy_into(draft, first.picks() if first else [], Copy((), f'/{FILES}/', f'{mount.uid}:{mount.gid}'))
+            os.chmod(draft / FILES, mount.mode)
+            layers.publish(draft, entry)
+        return entry
+
+
+Result = tuple[dict[str, tuple[int, int]], bool]
+"""The new table of `Owners.links`, and whether a file has changed between its digest and its use."""
+Work = Callable[[layers.Stack, Path], Result]
+"""Does a step on these layers, with its changes going into this draft."""
+
+
+def _lock(entry: Path) -> None:
+    """Lock a cache mount until the process ends."""
+    fd = os.open(entry, os.O_RDONLY)
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.write(1, b'waiting for another build that uses the same cache mount\n')
+        fcntl.flock(fd, fcntl.LOCK_EX)
+
+
+def _text(time: datetime) -> str:
+    return time.astimezone(UTC).isoformat().replace('+00:00', 'Z')

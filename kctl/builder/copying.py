@@ -1,0 +1,175 @@
+"""Puts picked files into the caller's root directory, which is the image. So no link in it can lead outside.
+
+Source: tonistiigi/fsutil copy/copy.go; BuildKit's solver/llbsolver/file.
+"""
+
+from __future__ import annotations
+
+import bz2
+import errno
+import lzma
+import os
+import shutil
+import stat
+from functools import cached_property
+from typing import IO, Any
+
+from kctl.builder import modes
+from kctl.builder.errors import BuildError
+from kctl.builder.owners import ROOT, Owner, Owners
+from kctl.builder.sources import Item, Pick, signature
+from kctl.builder.steps import Copy
+from knode.images.layers import limits
+from knode.images.layers.apply import Applier
+from knode.images.layers.errors import LayerError
+from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
+from knode.images.layers.tar import TarReader
+from knode.runtime.shim import accounts
+
+_OPENERS: dict[bytes, Any] = {b'BZh': bz2.BZ2File, b'\xfd7zXZ\0': lzma.LZMAFile}
+"""The compressions that archives of ADD may have besides those of layers, by their first bytes."""
+
+
+class Copier:
+    """Make it before the chroot, and use it afterwards. Methods raise BuildError, LayerError and OSError."""
+
+    def __init__(self, step: Copy, owners: Owners) -> None:
+        self._step, self._owners = step, owners
+        self._first_names: dict[tuple[int, int], str] = {}
+        """Where each file with several names was copied to."""
+        self.stale = False
+        """Whether a file has changed since it was picked."""
+        zstd()  # nothing can be imported later
+
+    @cached_property
+    def _owner(self) -> Owner | None:
+        """The owner that the step asks for. A number without a group is the group too."""
+        user, _, group = self._step.chown.partition(':')
+        user, group = ('0' if name == 'root' else name for name in (user, group))
+        try:
+            account = accounts.resolve(f'{user}:{group or (user if user.isdecimal() else "")}')
+        except LookupError as e:
+            raise BuildError(str(e)) from None
+        return (account.uid, account.gid) if self._step.chown else None
+
+    def copy(self, picks: list[Pick]) -> None:
+        destination = self._step.destination
+        if not self._step.sources:
+            self._make_directories(destination)
+        for pick in picks:
+            top, target = pick.items[0], os.path.realpath(destination)
+            self._first_names.clear()
+            if stat.S_ISDIR(top.stat.st_mode):
+                self._copy_directory(pick, target)
+            elif not (pick.unpack and stat.S_ISREG(top.stat.st_mode) and self._unpack(pick, target)):
+                if destination.endswith('/') or os.path.isdir(target):
+                    target = os.path.join(target, pick.name)
+                self._make_directories(os.path.dirname(target))
+                self._put(pick, top, target)
+
+    def _make_directories(self, path: str, mode: int = 0o755) -> None:
+        missing, path = [], os.path.realpath(path)
+        while not os.path.lexists(path):
+            missing.append(path)
+            path = os.path.dirname(path)
+        if not os.path.isdir(path):
+            raise BuildError(f'{path} is not a directory in the image')
+        for made in reversed(missing):
+            os.mkdir(made)
+            self._own(made, self._owner or ROOT)
+            os.chmod(made, mode if made == missing[0] else 0o755)
+
+    def _copy_directory(self, pick: Pick, target: str) -> None:
+        self._make_directories(target, modes.changed(stat.S_IFDIR | 0o755, self._step.chmod))
+        for item in pick.items[1:]:
+            self._put(pick, item, os.path.join(target, item.name))
+        for item in pick.items:  # last, because each new entry changes the time
+            if stat.S_ISDIR(item.stat.st_mode):
+                os.utime(os.path.join(target, item.name), ns=(item.stat.st_mtime_ns,) * 2)
+
+    def _put(self, pick: Pick, item: Item, path: str) -> None:
+        mode = item.stat.st_mode
+        if stat.S_ISDIR(mode):
+            if os.path.islink(path) and os.path.isdir(path):  # such as /lib, which leads to /usr/lib
+                return
+            if not os.path.isdir(path):
+                if os.path.lexists(path):
+                    raise BuildError(f'the directory {item.path} cannot replace the file {path}')
+                os.mkdir(path)
+        elif not self._create(pick, item, path):
+            return
+        self._own(path, self._owner or item.owner)
+        if not stat.S_ISLNK(mode):
+            os.chmod(path, modes.changed(mode, self._step.chmod))
+        for name, value in item.attributes.items():
+            os.setxattr(path, name, value, follow_symlinks=False)
+        os.utime(path, ns=(item.stat.st_mtime_ns,) * 2, follow_symlinks=False)
+
+    def _create(self, pick: Pick, item: Item, path: str) -> bool:
+        """Create what is not a directory. Returns False for a further name of a file, and for a device."""
+        found = item.stat
+        try:
+            os.unlink(path)
+        except FileNotFoundError:
+            pass
+        except IsADirectoryError:
+            raise BuildError(f'the file {item.path} cannot replace the directory {path}') from None
+        if stat.S_ISLNK(found.st_mode):
+            os.symlink(item.link, path)
+        elif stat.S_ISFIFO(found.st_mode):
+            os.mkfifo(path)
+        elif not stat.S_ISREG(found.st_mode):
+            return False
+        elif found.st_nlink > 1 and (first := self._first_names.setdefault((found.st_dev, found.st_ino), path)) != path:
+            os.link(first, path)
+            return False
+        else:
+            with pick.source.open(item) as source, os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT), 'wb') as copy:
+                shutil.copyfileobj(source, copy, CHUNK_BYTES)
+                self.stale |= signature(os.fstat(source.fileno())) != signature(found)
+        return True
+
+    def _own(self, path: str, owner: Owner, within: str = '') -> bool:
+        try:
+            self._owners.set(path, owner, within)
+        except OSError as e:
+            if e.errno != errno.EINVAL:
+                raise
+            raise BuildError(f'the owner {owner[0]}:{owner[1]} of {path} is outside your range in /etc/subuid') from e
+        return True
+
+    def _unpack(self, pick: Pick, target: str) -> bool:
+        """Unpack a file into a directory, which none of its entries can leave. Returns False if it is no archive."""
+        [item] = pick.items
+        with pick.source.open(item) as file:
+            try:
+                if next(iter(_reader(file, item)), None) is None:
+                    return False
+            except (LayerError, OSError, EOFError, lzma.LZMAError):
+                return False
+            self._make_directories(target)
+            chosen, before, root = self._owner, os.stat(target), os.open('/', os.O_PATH)
+            owner = self._owners.of(target, target, before)
+
+            def chown(path: bytes, uid: int, gid: int) -> bool:
+                return self._own(os.fsdecode(path), chosen or (uid, gid), target)
+
+            os.chroot(target)
+            try:
+                Applier(True, limits.entries_max(item.stat.st_size), chown).apply(_reader(file, item))
+            except (EOFError, lzma.LZMAError) as e:
+                raise BuildError(f'{item.path} cannot be decompressed: {e}') from e
+            os.fchdir(root)
+            os.chroot('.')
+            os.close(root)
+            self.stale |= signature(os.fstat(file.fileno())) != signature(item.stat)
+        self._own(target, owner)  # the archive's entry for `.` does not count
+        os.chmod(target, stat.S_IMODE(before.st_mode))
+        return True
+
+
+def _reader(file: IO[bytes], item: Item) -> TarReader:
+    file.seek(0)
+    magic = os.pread(file.fileno(), 6, 0)
+    opener = next((opener for start, opener in _OPENERS.items() if magic.startswith(start)), None)
+    return TarReader(LayerStream(opener(file) if opener else file, limits.bytes_max(item.stat.st_size)))

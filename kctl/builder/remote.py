@@ -1,0 +1,193 @@
+"""What a build fetches and sends: base images, the URLs of ADD, and pushes. It is imported only when needed.
+
+Source: the OCI distribution specification.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import zlib
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from email.utils import parsedate_to_datetime
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import structlog
+from yarl import URL
+
+from kcore.network.http import session
+from kcore.tasks import causes, start
+from kctl.builder import images
+from kctl.builder.cache import MB, Cache, key_of
+from kctl.builder.errors import BuildError
+from kctl.builder.images import Image, Layer
+from kctl.builder.progress import Progress
+from knode.images.reference import Reference
+from knode.images.registry import manifests
+from knode.images.registry.client import CONNECT_S, SILENCE_S, USER_AGENT, Repository, Web
+from knode.images.registry.dockerconfig import docker_logins
+from knode.images.registry.download import CHUNK_BYTES, download
+from knode.images.registry.hosts import Endpoint, Hosts
+from knode.images.registry.manifests import Descriptor
+from knode.images.registry.proxies import SOCKS, proxy_of
+from knode.images.registry.puller import DOWNLOADS_MAX
+from knode.images.registry.resolver import resolve
+from knode.images.registry.routes import add_routes
+from knode.node.errors import RegistryRefused, RegistryUnreachable
+
+GZIP_LEVEL = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Remote:
+    """Methods raise BuildError, ImageError and OSError."""
+
+    cache: Cache
+    hosts: Hosts
+    progress: Progress
+
+    def __post_init__(self) -> None:
+        structlog.configure(processors=[self._log])
+
+    def _log(self, _logger: object, _level: str, event: Any) -> str:
+        """The registry client's log, such as a failed credential helper, goes to the progress."""
+        self.progress.say(f'  {event.pop("event")}: {", ".join(map(str, event.values()))}')
+        raise structlog.DropEvent
+
+    @asynccontextmanager
+    async def _web(self) -> AsyncIterator[Web]:
+        async with session(self.cache.env, auto_decompress=False, read_bufsize=CHUNK_BYTES) as http:
+            assert http.connector is not None
+            add_routes(http.connector, None)
+            yield Web(self.cache.env, self.hosts, http)
+
+    async def _repositories(self, web: Web, endpoint: Endpoint, name: Reference) -> list[Repository]:
+        """The repository at an endpoint, once for each login that may fit."""
+        directory = Path(os.environ.get('DOCKER_CONFIG') or Path.home() / '.docker')
+        keyring = await docker_logins(web.env, directory, [endpoint.host])
+        logins = keyring.logins(f'{endpoint.host}/{name.repository}') or (None,)
+        return [Repository(web, endpoint, name.repository, login, keyring) for login in logins]
+
+    async def pull(self, name: Reference, architecture: str) -> Image:
+        """Pull an image into the cache from the first of the mirrors and the registry that has it."""
+        refused, unreachable = '', ''
+        async with self._web() as web:
+            for endpoint in self.hosts.endpoints(name.host):
+                for repository in await self._repositories(web, endpoint, name):
+                    try:
+                        return await self._pull(repository, name, architecture)
+                    except RegistryRefused as e:
+                        refused = str(e)
+                    except RegistryUnreachable as e:
+                        unreachable = str(e)
+        raise BuildError(f'{name} cannot be pulled: {refused or unreachable}')
+
+    async def _pull(self, repository: Repository, name: Reference, architecture: str) -> Image:
+        resolved, slots, done = await resolve(repository, name, architecture), asyncio.Semaphore(DOWNLOADS_MAX), 0
+        missing = {b.digest: b for b in resolved.manifest.layers if not self.cache.has_blob(b.digest, b.size)}
+
+        def report(count: int) -> None:
+            nonlocal done
+            done += count
+            self.progress.note(f'{done // MB} of {sum(blob.size for blob in missing.values()) // MB} MB')
+
+        async def fetch(blob: Descriptor) -> None:
+            async with slots:
+                await download(self.cache.env, repository, blob, path := self.cache.draft() / 'blob', report)
+            self.cache.add_blob(path, blob.digest)
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                for blob in missing.values():
+                    start(group, blob.digest, fetch(blob))
+        except ExceptionGroup as e:
+            raise causes(e)[0] from e
+        pairs = zip(resolved.manifest.layers, resolved.config.diff_ids, strict=True)
+        return Image(resolved.config_text, tuple(Layer(blob.digest, blob.size, diff_id) for blob, diff_id in pairs))
+
+    async def push(self, image: Image, name: Reference) -> str:
+        """Push an image, and return the digest of its manifest."""
+        image = replace(image, layers=tuple(map(self._compressed, image.layers)))
+        blobs = [(layer.digest, layer.size) for layer in image.layers] + [images.store(self.cache, [image.config_text])]
+        text = images.manifest(self.cache, image)
+        async with self._web() as web:
+            repository = (await self._repositories(web, self.hosts.endpoints(name.host)[-1], name))[0]
+            try:
+                for count, (digest, size) in enumerate(blobs, 1):
+                    self.progress.note(f'blob {count} of {len(blobs)}')
+                    await self._upload(repository, digest, size)
+                headers = {'Content-Type': manifests.MANIFESTS[0]}
+                (await repository.request('PUT', f'manifests/{name.tag}', headers, lambda: text)).release()
+            except (RegistryRefused, RegistryUnreachable) as e:
+                denied = getattr(e, 'status', 0) == 401
+                why = f"access denied; Docker's config.json needs a valid login for {name.host}" if denied else e
+                raise BuildError(f'{name} cannot be pushed: {why}') from e
+        return manifests.digest_of(text)
+
+    def _compressed(self, layer: Layer) -> Layer:
+        if layer.digest != layer.diff_id:
+            return layer
+
+        def chunks() -> Iterator[bytes]:
+            packer = zlib.compressobj(GZIP_LEVEL, wbits=31)
+            with self.cache.blob(layer.digest).open('rb') as file:
+                yield from map(packer.compress, iter(partial(file.read, CHUNK_BYTES), b''))
+            yield packer.flush()
+
+        known = self.cache.recall(key := key_of('gzip', layer.diff_id)).get('blob')
+        if not known or not self.cache.has_blob(*known):
+            self.progress.note(f'compressing {layer.size // MB} MB')
+            self.cache.record(key, {'blob': (known := images.store(self.cache, chunks()))})
+        return Layer(known[0], known[1], layer.diff_id)
+
+    async def _upload(self, repository: Repository, digest: str, size: int) -> None:
+        try:
+            (await repository.request('HEAD', f'blobs/{digest}', {})).release()
+            return
+        except RegistryRefused as e:
+            if e.status not in {401, 403, 404}:  # some registries deny a repository that the push will create
+                raise
+
+        async def content() -> AsyncIterator[bytes]:
+            with self.cache.blob(digest).open('rb') as file:
+                while chunk := file.read(CHUNK_BYTES):
+                    yield chunk
+
+        (answer := await repository.request('POST', 'blobs/uploads/', {})).release()
+        url = answer.url.join(URL(answer.headers.get('Location', ''), encoded=True)).extend_query(digest=digest)
+        headers = {'Content-Type': 'application/octet-stream', 'Content-Length': str(size)}
+        (await repository.request('PUT', url, headers, content)).release()
+
+    async def download(self, url: str, known: dict[str, Any]) -> dict[str, Any]:
+        """Download a file into the cache. Returns a record of it, which is `known` if that is still current."""
+        asked = {'If-None-Match': known.get('etag'), 'If-Modified-Since': known.get('modified')}
+        headers = {'User-Agent': USER_AGENT, 'Accept-Encoding': 'identity'} | {k: v for k, v in asked.items() if v}
+        path, summed, size = self.cache.draft() / 'blob', hashlib.sha256(), 0
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S)
+        try:
+            proxy = None if (found := proxy_of(URL(url))) is None or found.scheme in SOCKS else found
+            async with self._web() as web, web.http.get(url, headers=headers, timeout=timeout, proxy=proxy) as answer:
+                if answer.status == 304 and known:
+                    return known
+                if answer.status != 200:
+                    raise BuildError(f'the server answered {answer.status} {answer.reason}')
+                with path.open('wb') as file:
+                    async for chunk in answer.content.iter_chunked(CHUNK_BYTES):
+                        summed.update(chunk)
+                        size += file.write(chunk)
+                        self.progress.note(f'{size // MB} MB')
+        except aiohttp.ClientHttpProxyError as e:  # its own text has the proxy's password
+            raise BuildError(f'the proxy answered {e.status} {e.message}') from e
+        except (aiohttp.ClientError, TimeoutError, ValueError) as e:
+            raise BuildError(f'the download failed: {str(e) or type(e).__name__}') from e
+        self.cache.add_blob(path, digest := f'sha256:{summed.hexdigest()}')
+        etag, modified, mtime = answer.headers.get('ETag'), answer.headers.get('Last-Modified', ''), 0.0
+        with suppress(ValueError):
+            mtime = parsedate_to_datetime(modified).timestamp()
+        return {'digest': digest, 'size': size, 'etag': etag, 'modified': modified, 'mtime': mtime}

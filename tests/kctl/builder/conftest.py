@@ -1,0 +1,136 @@
+"""Projects that the real `kctl image build` builds, and the images that result."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import pytest
+
+from knode.images.layers.removal import remove_tree
+from tests.containers.conftest import ORDINARY
+from tests.registry import recipes
+from tests.registry.archives import docker_save
+from tests.registry.content import Entry, directory, link, tar
+from tests.registry.packages import files, without
+from tests.support import subordinate
+
+ONE_ID = pytest.param('single', marks=pytest.mark.needs('userns', 'util-linux'))
+ALL_IDS = (ONE_ID, *(pytest.param(ids, marks=pytest.mark.needs('root', 'userns')) for ids in ('range', 'root')))
+TOOLS = ('cp', 'ln', 'mv', 'setpriv', 'stat')
+
+
+@pytest.fixture(scope='session')
+def base_archive(tmp_path_factory):
+    """The recipe `shell` with more tools, and with files of other users."""
+    [shell], config = recipes.shell()
+    places = {f'bin/{name}': os.path.realpath(shutil.which(name)) for name in TOOLS}
+    more = [replace(entry, mode=0o755) for entry in without(files(*places.values()), shell)]
+    more += [link(name, place) for name, place in places.items() if place != f'/{name}']
+    more += [Entry('etc/shadow', mode=0o640, gid=42), directory('shared', mode=0o2777, gid=50)]
+    more += [replace(link('etc/owned-link', 'passwd'), uid=101, gid=101), Entry('var/old/file')]
+    path = tmp_path_factory.mktemp('base') / 'base.tar'
+    path.write_bytes(tar(docker_save(['base:1'], [shell, more], **config)))
+    return path
+
+
+@dataclass
+class Built:
+    """An image as a runtime would unpack it, read with `tarfile`."""
+
+    document: dict
+    files: dict[str, tarfile.TarInfo] = field(default_factory=dict)
+    contents: dict[str, bytes] = field(default_factory=dict)
+    layers: list[list[str]] = field(default_factory=list)
+
+    @classmethod
+    def read(cls, path):
+        with tarfile.open(path) as archive:
+            [entry] = json.load(archive.extractfile('manifest.json'))
+            built = cls(json.load(archive.extractfile(entry['Config'])))
+            for name in entry['Layers']:
+                with tarfile.open(fileobj=io.BytesIO(archive.extractfile(name).read())) as layer:
+                    built.layers.append(layer.getnames())
+                    for member in layer:
+                        built._apply(member, layer)
+        return built
+
+    def _apply(self, member, layer):
+        folder, base = os.path.split(name := f'/{member.name}')
+        if base.startswith('.wh.'):
+            gone = f'{folder}/' if base == '.wh..wh..opq' else os.path.join(folder, base[4:])
+            below = gone.rstrip('/') + '/'
+            self.files = {k: v for k, v in self.files.items() if k != gone and not k.startswith(below)}
+        else:
+            self.files[name] = member
+            self.contents[name] = layer.extractfile(member).read() if member.isreg() else b''
+
+    def below(self, folder):
+        """Owner and mode of each file in a folder, as `1:2 644`."""
+        found = {name.removeprefix(f'{folder}/'): m for name, m in self.files.items() if name.startswith(f'{folder}/')}
+        return {name: f'{member.uid}:{member.gid} {member.mode:o}' for name, member in found.items()}
+
+    def lines(self, name):
+        return self.contents[name].decode().splitlines()
+
+
+class Project:
+    def __init__(self, folder: Path, cache: Path, base: Path, ids: str):
+        self.folder, self.context, self.cache, self.base = folder, folder / 'context', cache, base
+        self.context.mkdir()
+        self.env = {'PATH': os.environ['PATH'], 'HOME': str(folder), 'KUBELING_BUILD_CACHE': str(cache)}
+        self.env |= {'KUBELING_BUILD_IDS': ids, 'PYTHONPATH': str(Path(__file__).parents[3])}
+        users = {'single': ORDINARY, 'range': subordinate.prefix(folder / 'tools'), 'root': ()}
+        self.prefix = users[ids] if os.geteuid() == 0 else ()
+
+    def write(self, contents):
+        for name, text in contents.items():
+            (path := self.context / name).parent.mkdir(0o755, parents=True, exist_ok=True)
+            path.write_bytes(text if isinstance(text, bytes) else text.encode())
+            path.chmod(0o644)
+
+    @contextmanager
+    def start(self, *words):
+        process = subprocess.Popen(
+            [*self.prefix, sys.executable, '-m', 'kctl', 'image', *words], cwd=self.context, env=self.env,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        )  # fmt: skip
+        with process:
+            try:
+                yield process
+            except BaseException:
+                process.kill()
+                raise
+
+    def words(self, dockerfile, *flags):
+        self.write({'Dockerfile': dockerfile})
+        return 'build', '--build-context', f'base=oci-layout://{self.base}', *flags, '.'
+
+    def run(self, *words, code=0):
+        with self.start(*words) as process:
+            self.log = process.stdout.read()
+        assert process.returncode == code, self.log
+        return self.log
+
+    def build(self, dockerfile, *flags):
+        self.run(*self.words(dockerfile, '-o', str(self.folder / 'image.tar'), *flags))
+        return Built.read(self.folder / 'image.tar')
+
+
+@pytest.fixture(params=[ONE_ID])
+def ids(request):
+    return request.param
+
+
+@pytest.fixture
+def project(tmp_path, base_archive, ids):
+    yield Project(tmp_path, tmp_path / 'cache', base_archive, ids)
+    remove_tree(tmp_path / 'cache')
