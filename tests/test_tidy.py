@@ -54,6 +54,7 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'knode.standins': 'what runs inside containers is a program like any other',
     'knode.images': 'what runs inside containers is a program like any other',
     'kctl.machines.sealing': 'keys must be secret, so they cannot come from a seed',
+    'kstore.door.auth': 'the key that signs tokens must be secret',
     'kstore.member.access': 'what proves a peer must be secret',
     'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',
     'kctl.api.gateway': 'its token must be secret',

@@ -324,6 +324,7 @@ class Plan:
             'tls-cert': str(certificate),
             'tls-key': str(key),
             'tls-ca': str(self._store_authority.file),
+            'root-common-names': STORE_CLIENT.user,
             'remedy': intact.remedy(lay, n),
             **replacement,
             **({'existing': ''} if intact.has_served(lay, n, self._env) else {}),

@@ -11,11 +11,12 @@ from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.tasks import start_detached
-from kstore.command import Action
+from kstore.command import Action, Caller
 from kstore.door.callers import Callers
 from kstore.door.proposer import Proposer, outcome
 from kstore.errors import StoreError
 from kstore.member.member import Member
+from kstore.state.auth import ROOT
 from kstore.wire import cluster_id
 
 VERSION = etcd.VERSION
@@ -69,10 +70,10 @@ class Door:
         task.add_done_callback(lambda _: handling.close())  # it may be cancelled before its first step
         call.when_closed(task.cancel)
 
-    async def write(self, call: Call, action: Action, *arguments: Any) -> Any:
-        """Replicate a command for the client of a call, and return its result. Raises StoreError."""
+    async def write(self, call: Call | None, action: Action, *arguments: Any) -> Any:
+        """Replicate a command for the client of a call, or else as root, and return its result. Raises StoreError."""
         done: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        caller = self.caller(call)
+        caller = Caller(ROOT) if call is None else self.caller(call)
         self.proposer.propose(action, arguments, lambda r: None if done.done() else done.set_result(r), caller)
         return outcome(await done)
 

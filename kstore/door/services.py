@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kstore.door.auth import AuthService
 from kstore.door.concurrency import Concurrency
 from kstore.door.core import Door, Handler
 from kstore.door.kv import KeyValues
@@ -16,5 +17,6 @@ def handlers(door: Door) -> dict[str, Handler]:
         **KeyValues(door).handlers(),
         'Watch/Watch': lambda call: WatchStream(door, watchers, call).take,
         **Leases(door).handlers(),
+        **AuthService(door).handlers(),
         **Concurrency(door, watchers).handlers(),
     }

@@ -26,10 +26,6 @@ class Ranges:
             high = bisect_right(cuts, stop)
             cuts[low:high] = start if high % 2 else [*start, stop]
 
-    def update(self, other: Ranges) -> None:
-        for key, end in zip(other._cuts[::2], [*other._cuts[1::2], NO_END], strict=False):
-            self.add(key, end)
-
     def covers(self, key: bytes, end: bytes | None = None) -> bool:
         """Whether the whole range is in the set."""
         at = bisect_right(self._cuts, key)

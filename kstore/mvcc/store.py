@@ -41,6 +41,7 @@ _LEASE = Struct('>q')
 _COUNT_ONLY, _KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `&` on a flag takes a microsecond
 _KEYS, _DEAD, _LOG = Table.KEYS, Table.DEAD, Table.LOG  # for puts and gets: each look-up in the enum takes 0.1 µs
 _NOWHERE = bytes(12)
+_SHORT = [bytes([0x90 | n]) for n in range(16)]  # the heads of short arrays
 _HEAD = 13  # of a log record: the log key of the version before (12), then 1 for a put, 0 for a delete
 
 
@@ -90,9 +91,7 @@ class RangeResult(NamedTuple):
 def pack_array(items: list[bytes]) -> bytes:
     """A msgpack array of packed items."""
     n = len(items)
-    head = (
-        bytes([0x90 | n]) if n < 16 else b'\xdc' + n.to_bytes(2, 'big') if n < 65536 else b'\xdd' + n.to_bytes(4, 'big')
-    )
+    head = _SHORT[n] if n < 16 else b'\xdc' + n.to_bytes(2, 'big') if n < 65536 else b'\xdd' + n.to_bytes(4, 'big')
     return head + b''.join(items)
 
 
@@ -140,7 +139,7 @@ class Store:
     # -- reads ---------------------------------------------------------------------------------------------------
 
     def place(self, key: bytes) -> Place | None:
-        raw = self.engine.get(Table.KEYS, key)
+        raw = self.engine.get(_KEYS, key)
         return None if raw is None else Place._make(_PLACE.unpack(raw))
 
     def mod_revision(self, key: bytes) -> int:
@@ -234,8 +233,8 @@ class Store:
     def keys(self, key: bytes, end: bytes | None) -> list[bytes]:
         """Existing keys of a range, ascending."""
         if end is None:
-            return [key] if self.engine.get(Table.KEYS, key) is not None else []
-        return [k for k, _ in self.engine.scan(Table.KEYS, key, None if end == NO_END else end)]
+            return [key] if self.engine.get(_KEYS, key) is not None else []
+        return [k for k, _ in self.engine.scan(_KEYS, key, None if end == NO_END else end)]
 
     def places(self, key: bytes, end: bytes | None) -> Iterator[tuple[bytes, Place]]:
         for k, raw in self._raw_places(Table.KEYS, key, end):
@@ -312,7 +311,7 @@ class Store:
     def delete(self, key: bytes, revision: int, sub: int) -> Change | None:
         """Write a tombstone at `revision`; None when there is no such key."""
         engine = self.engine
-        raw = engine.get(Table.KEYS, key)
+        raw = engine.get(_KEYS, key)
         if raw is None:
             return None
         lease = _PLACE.unpack(raw)[4]
@@ -320,9 +319,9 @@ class Store:
             self._detach(key, lease)
         record = raw[8:20] + b'\x00' + pack((key, b'', 0, revision, 0, 0))
         place = _PLACE.pack(0, revision, sub, 0, 0)
-        engine.delete(Table.KEYS, key)
-        engine.put(Table.DEAD, key, place)
-        engine.put(Table.LOG, place[8:20], record)
+        engine.delete(_KEYS, key)
+        engine.put(_DEAD, key, place)
+        engine.put(_LOG, place[8:20], record)
         return Change(revision, key, record)
 
     def _detach(self, key: bytes, lease: int) -> None:

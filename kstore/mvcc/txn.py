@@ -10,7 +10,7 @@ Source: etcd 3.5, server/etcdserver/apply.go and api/v3rpc/key.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -32,7 +32,11 @@ SHORT_KEY_BYTES_MAX = 480
 """The longest key at level 1."""
 INT_MAX = (1 << 63) - 1
 _NIL = b'\xc0'
-_SWAP = (Target.MOD, Relation.EQUAL, Do.PUT, Do.RANGE)
+_PUT, _DELETE, _RANGE, _TXN = map(int, Do)  # a look-up in an enum takes 0.1 µs, and `&` on a flag ten times that
+_PREV_KV, _IGNORE_VALUE, _IGNORE_LEASE = map(int, PutFlag)
+_VALUE = int(Target.VALUE)
+_DUPLICATE = 'duplicate key given in txn request'
+_SWAP = (Target.MOD, Relation.EQUAL, _PUT, _RANGE)
 
 
 @dataclass(slots=True)
@@ -123,11 +127,13 @@ def parse_put(key: object, value: object = b'', lease: object = 0, flags: object
         if type(key) is bytes and len(key) > KEY_BYTES_MAX:
             raise TooLarge(f'key of {len(key)} bytes is over the limit of {KEY_BYTES_MAX}')
         key = check_key(key, level)
-    put = Put(key, value, check_lease(lease, level=level), check_int(flags, 'flags'))
+    if type(lease) is not int or lease:
+        lease = check_lease(lease, level=level)
+    put = Put(key, value, lease, 0 if type(flags) is int and not flags else check_int(flags, 'flags'))
     if put.flags:
-        if put.flags & PutFlag.IGNORE_VALUE and value:
+        if put.flags & _IGNORE_VALUE and value:
             raise BadRequest('value is provided')
-        if put.flags & PutFlag.IGNORE_LEASE and lease:
+        if put.flags & _IGNORE_LEASE and lease:
             raise BadRequest('lease is provided')
     return put
 
@@ -153,7 +159,7 @@ def parse(compares: object, success: object, failure: object, *, level: int = LE
     found = _parse(compares, success, failure, level, TXN_OPS_MAX)
     for branch in (found.success, found.failure):
         if len(branch) > 1 or (branch and type(branch[0]) is Txn):
-            _written(branch, level)
+            _check_duplicates(branch, level)
     return found
 
 
@@ -172,13 +178,13 @@ def _operations(raw: list[Any], level: int, left: int) -> list[Operation]:
     for item in raw:
         if not isinstance(item, list) or not 2 <= len(item) <= 12:
             raise BadRequest('malformed operation')
-        if item[0] == Do.PUT and len(item) <= 5:
+        if item[0] == _PUT and len(item) <= 5:
             operations.append(parse_put(*item[1:], level=level))
-        elif item[0] == Do.DELETE and len(item) <= 4:
+        elif item[0] == _DELETE and len(item) <= 4:
             operations.append(parse_delete(*item[1:], level=level))
-        elif item[0] == Do.RANGE:
+        elif item[0] == _RANGE:
             operations.append(parse_range(item[1:], level))
-        elif item[0] == Do.TXN and len(item) == 4:
+        elif item[0] == _TXN and len(item) == 4:
             check_level(level, 'nested transactions')
             operations.append(_parse(item[1], item[2], item[3], level, left))
         else:
@@ -186,36 +192,58 @@ def _operations(raw: list[Any], level: int, left: int) -> list[Operation]:
     return operations
 
 
-def _written(operations: Sequence[Operation], level: int) -> tuple[set[bytes], Ranges]:
-    """The keys that a branch may put and delete. Raises BadRequest if it may put a key twice, or also delete it.
+def _check_duplicates(operations: Sequence[Operation], level: int) -> tuple[set[bytes], list[Delete]]:
+    """The keys that a branch may put, and its deletes. Raises BadRequest if it may put a key twice, or also delete it.
 
     Like etcd, this overlooks deletes that have no upper bound, and those in a later nested transaction.
     """
     puts: set[bytes] = set()
-    deletes = Ranges()
-
-    def put(key: bytes) -> None:
-        if key in puts or deletes.covers(key):
-            raise BadRequest('duplicate key given in txn request')
-        puts.add(key)
-
-    for op in operations:
-        if type(op) is Delete and op.end != NO_END:
-            deletes.add(op.key, op.end)
-    for op in operations:
-        if type(op) is Txn:
-            then, otherwise = _written(op.success, level), _written(op.failure, level)
-            for key in then[0] | otherwise[0]:
-                put(key)
-            deletes.update(then[1])
-            deletes.update(otherwise[1])
+    deletes, nested = [], []
     for op in operations:
         if type(op) is Put:
-            put(op.key)
-    for op in operations if puts and level < LEVEL else ():
-        if type(op) is Delete and op.end == NO_END and op.key <= max(puts):
-            check_level(level, 'a put and a delete of one key')
+            if op.key in puts:
+                raise BadRequest(_DUPLICATE)
+            puts.add(op.key)
+        elif type(op) is Txn:
+            nested.append(op)
+        elif type(op) is Delete:
+            deletes.append(op)
+    for op in deletes:
+        if op.end is None:
+            if op.key in puts:
+                raise BadRequest(_DUPLICATE)
+        elif op.end == NO_END:
+            if puts and op.key <= max(puts):
+                check_level(level, 'a put and a delete of one key')
+        elif any(op.key <= key < op.end for key in puts):
+            raise BadRequest(_DUPLICATE)
+    if nested:
+        _add_nested(nested, puts, deletes)
     return puts, deletes
+
+
+def _add_nested(nested: list[Txn], puts: set[bytes], deletes: list[Delete]) -> None:
+    """Add the writes of nested transactions to those of their branch. Raises BadRequest."""
+    own, deleted, seen = list(puts), Ranges(), 0
+
+    def check(keys: Iterable[bytes]) -> None:
+        nonlocal seen
+        for op in deletes[seen:]:
+            if op.end != NO_END:
+                deleted.add(op.key, op.end)
+        seen = len(deletes)
+        if any(map(deleted.covers, keys)):
+            raise BadRequest(_DUPLICATE)
+
+    for inner in nested:
+        then, otherwise = _check_duplicates(inner.success, LEVEL), _check_duplicates(inner.failure, LEVEL)
+        keys = then[0] | otherwise[0]
+        if not keys.isdisjoint(puts):
+            raise BadRequest(_DUPLICATE)
+        check(keys)
+        puts |= keys
+        deletes += then[1] + otherwise[1]
+    check(own)
 
 
 def _compares(raw: list[Any], level: int) -> list[Compare]:
@@ -226,7 +254,7 @@ def _compares(raw: list[Any], level: int) -> list[Compare]:
         key, end, target, relation, operand = item
         if target not in _MEASURE or relation not in _RELATION:
             raise BadRequest('unknown compare target or relation')
-        if type(operand) is not (bytes if target == Target.VALUE else int):
+        if type(operand) is not (bytes if target == _VALUE else int):
             raise BadRequest('compare operand has the wrong type')
         compares.append(Compare(check_key(key, level), check_end(end), target, relation, operand))
     return compares
@@ -253,17 +281,17 @@ def holds(store: Store, compare: Compare) -> bool:
     satisfies a compare of its value. An empty range holds, except for the value."""
     if compare.end is None:
         place = store.place(compare.key)
-        if place is None and compare.target == Target.VALUE:
+        if place is None and compare.target == _VALUE:
             return False
         return _holds(store, compare, compare.key, place or _ABSENT)
     found = list(store.places(compare.key, compare.end))
     if not found:
-        return compare.target != Target.VALUE and _holds(store, compare, compare.key, _ABSENT)
+        return compare.target != _VALUE and _holds(store, compare, compare.key, _ABSENT)
     return all(_holds(store, compare, key, place) for key, place in found)
 
 
 def _holds(store: Store, compare: Compare, key: bytes, place: Place) -> bool:
-    if compare.target == Target.VALUE:
+    if compare.target == _VALUE:
         return _RELATION[compare.relation](value_of(store, key), compare.operand)
     return _RELATION[compare.relation](_MEASURE[compare.target](place), compare.operand)
 
@@ -283,9 +311,14 @@ def execute(store: Store, transaction: Txn, changes: list[Change]) -> bytes:
 
 def choose(store: Store, transaction: Txn) -> Branch:
     """Evaluate the compares of a transaction, and of those that are nested in its chosen branch."""
-    succeeded = all(holds(store, compare) for compare in transaction.compares)
-    operations = transaction.success if succeeded else transaction.failure
-    return Branch(succeeded, [choose(store, op) if isinstance(op, Txn) else op for op in operations])
+    branch, operations = Branch(True, []), transaction.success
+    for compare in transaction.compares:
+        if not holds(store, compare):
+            branch.succeeded, operations = False, transaction.failure
+            break
+    for op in operations:
+        branch.steps.append(choose(store, op) if isinstance(op, Txn) else op)
+    return branch
 
 
 def check_steps(store: Store, steps: Sequence[Step]) -> None:
@@ -293,14 +326,7 @@ def check_steps(store: Store, steps: Sequence[Step]) -> None:
 
     Raises KeyNotFound, LeaseNotFound, Compacted, FutureRevision, BadRequest.
     """
-    reads = []
-    for op in _leaves(steps):
-        if type(op) is Put and (op.flags or op.lease):
-            _check_key_exists(store, op)
-            _check_lease_exists(store, op)
-        elif type(op) is RangeQuery:
-            reads.append(op)
-    for query in reads:
+    for query in _check_puts(store, steps):
         store.check_revision(query.revision)
         select.check_sort(query)
 
@@ -317,17 +343,24 @@ def _check_lease_exists(store: Store, op: Put) -> None:
 
 
 def _check_key_exists(store: Store, op: Put) -> None:
-    needs_key = op.flags and op.flags & (PutFlag.IGNORE_VALUE | PutFlag.IGNORE_LEASE)
+    needs_key = op.flags and op.flags & (_IGNORE_VALUE | _IGNORE_LEASE)
     if needs_key and store.engine.get(Table.KEYS, op.key) is None:
         raise KeyNotFound('key not found')
 
 
-def _leaves(steps: Sequence[Step]) -> Iterator[Step]:
-    for step in steps:
-        if isinstance(step, Branch):
-            yield from _leaves(step.steps)
-        else:
-            yield step
+def _check_puts(store: Store, steps: Sequence[Step]) -> list[RangeQuery]:
+    """Check the puts at all depths, and return the reads."""
+    reads = []
+    for op in steps:
+        if type(op) is Put:
+            if op.flags or op.lease:
+                _check_key_exists(store, op)
+                _check_lease_exists(store, op)
+        elif type(op) is RangeQuery:
+            reads.append(op)
+        elif type(op) is Branch:
+            reads += _check_puts(store, op.steps)
+    return reads
 
 
 def run(store: Store, steps: Sequence[Step], changes: list[Change]) -> list[bytes]:
@@ -376,11 +409,11 @@ def _put(store: Store, op: Put, revision: int, changes: list[Change], first: int
     value, lease = op.value, op.lease
     previous = _NIL
     if op.flags:
-        if op.flags & PutFlag.PREV_KV:
+        if op.flags & _PREV_KV:
             previous = store.current(op.key) or _NIL
-        if op.flags & PutFlag.IGNORE_VALUE:
+        if op.flags & _IGNORE_VALUE:
             value = value_of(store, op.key)
-        if op.flags & PutFlag.IGNORE_LEASE:
+        if op.flags & _IGNORE_LEASE:
             place = store.place(op.key)
             lease = place.lease if place else 0
     changes.append(store.put(op.key, value, lease, revision, len(changes) - first))
@@ -391,7 +424,7 @@ def _delete(store: Store, op: Delete, revision: int, changes: list[Change], firs
     previous = []
     deleted = 0
     for key in store.keys(op.key, op.end):
-        if op.flags & PutFlag.PREV_KV:
+        if op.flags & _PREV_KV:
             previous.append(store.current(key) or _NIL)
         change = store.delete(key, revision, len(changes) - first)
         if change is not None:

@@ -35,7 +35,7 @@ SNAPSHOT_VERSIONS = range(1, LEVEL + 1)
 _LEVEL, _ALARMS = b'level', b'alarms'
 _REPLICATED = (b'revision', b'compacted', b'swept', _LEVEL, _ALARMS, auth.PREFIX)
 """How the rows of `Table.META` begin that belong in a snapshot."""
-_OF_LEVEL_1 = Action.UPGRADE
+_OF_LEVEL_1 = int(Action.UPGRADE)
 """The highest action that a store applies at level 1."""
 
 

@@ -150,13 +150,11 @@ def test_ranges_cover_exactly_the_keys_that_were_added():
         )
 
     for _ in range(300):
-        parts, union, wanted = (Ranges(), Ranges()), Ranges(), set()
+        union, wanted = Ranges(), set()
         for _ in range(rng.randrange(5)):
             added = rng.choice(keys[::2]), rng.choice([None, NO_END, *keys])
-            rng.choice(parts).add(*added)
+            union.add(*added)
             wanted |= inside(*added)
-        for part in parts:
-            union.update(part)
         for key in keys[::2]:
             for end in (None, NO_END, *(k for k in keys if k > key)):
                 assert union.covers(key, end) == (inside(key, end) <= wanted)

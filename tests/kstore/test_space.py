@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from kcore.env import is_full
+from kcore.network.grpc.status import GrpcError
 from kstore.client import StoreClient
 from kstore.command import Action, Command
 from kstore.engine.disk import SLICE_RECORDS, SLICES, LmdbBackend
@@ -20,6 +21,7 @@ from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, NoSpace
 from kstore.member.space import Space
 from kstore.model import Do
+from tests.kstore.door.simulated import Simulated, simulated
 from tests.sim.kstore.store_world import StoreWorld
 from tests.support.waiting import until
 
@@ -28,6 +30,27 @@ Stores = Callable[..., Awaitable[Any]]
 
 async def alarms(client: StoreClient, wanted: list[str]) -> None:
     await until(client.status, lambda status: status['alarms'] == wanted)
+
+
+@simulated(3)
+async def test_every_member_lists_the_alarms_of_the_leader_and_those_raised_by_hand_hold_until_disarmed(
+    store: Simulated,
+):
+    leader, follower, client = store.member, store.follower.member, await store.etcd()
+    assert await follower.alarms.active() == []
+    leader.space.over_quota = True
+    assert await follower.alarms.active() == [(leader.config.id, 'NOSPACE')]
+    leader.space.over_quota = False
+    async with store.client(follow=True) as native:
+        for kind, text, deletes in (('NOSPACE', 'database space exceeded', True), ('CORRUPT', 'corrupt', False)):
+            await native._write(Action.ALARM, 9, kind, True)
+            assert (await follower.alarms.active(), leader.status()['alarms']) == ([(9, kind)], [kind])
+            with pytest.raises(GrpcError, match=text):
+                await client.call('KV/Put', key=b'a')
+            with contextlib.nullcontext() if deletes else pytest.raises(GrpcError, match=text):
+                await client.call('KV/DeleteRange', key=b'a')
+            await native._write(Action.ALARM, 9, kind, False)
+            await client.call('KV/Put', key=b'a')
 
 
 def test_only_writes_that_need_space_are_refused_and_only_while_there_is_none():

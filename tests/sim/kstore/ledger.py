@@ -13,7 +13,7 @@ from typing import Any
 
 import msgpack
 
-from kstore.command import Action
+from kstore.command import Action, Command
 from kstore.engine.layers import Table
 from kstore.raft.messages import Entry
 from kstore.state.fsm import StoreFsm
@@ -79,9 +79,9 @@ class Ledger:
     def _checkpoints(self, entry: Entry) -> None:
         if entry.kind or not entry.data:
             return
-        _, _, _, _, what, *arguments = msgpack.unpackb(entry.data, strict_map_key=False)
-        if what == Action.CHECKPOINT:
-            for lease, remaining_s in arguments[0]:
+        command = Command.decode(entry.data)
+        if command.action == Action.CHECKPOINT:
+            for lease, remaining_s in command.arguments[0]:
                 self.checkpoints.setdefault(lease, []).append((self.clock(), remaining_s))
 
     def _events(self, member: int, changes: Sequence[Any]) -> None:

@@ -1,0 +1,56 @@
+"""Hashes of passwords, as etcd stores them. bcrypt is slow by design, so it runs on threads."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, TypeVar
+
+import bcrypt
+
+from kcore.etcd import errors
+from kcore.network.grpc.status import Code, GrpcError
+
+T = TypeVar('T')
+
+THREADS = 2
+WAITING_MAX = 256
+"""Passwords that wait for a thread; one more is refused."""
+PASSWORD_BYTES_MAX = 72
+_HASH = re.compile(rb'\$2[aby]\$(0[4-9]|1[0-6])\$[./A-Za-z0-9]{53}')
+"""A client may bring its own hash. One of a higher cost matches nothing, because it could hold a thread for days."""
+
+
+class Passwords:
+    def __init__(self, cost: int) -> None:
+        self._cost = cost
+        self._threads = ThreadPoolExecutor(THREADS, 'passwords')
+        self._waiting = 0
+
+    async def hash(self, password: str) -> bytes:
+        """Raises GrpcError."""
+        if len(password.encode()) > PASSWORD_BYTES_MAX:
+            raise GrpcError(Code.UNKNOWN, f'bcrypt: password length exceeds {PASSWORD_BYTES_MAX} bytes')
+        return await self._run(bcrypt.hashpw, password.encode(), bcrypt.gensalt(self._cost, b'2a'))
+
+    async def matches(self, password: str, hashed: bytes) -> bool:
+        """Raises GrpcError. Earlier releases of etcd hashed the start of a longer password, so only that counts."""
+        try:
+            start = password.encode()[:PASSWORD_BYTES_MAX]
+            return _HASH.fullmatch(hashed) is not None and await self._run(bcrypt.checkpw, start, hashed)
+        except ValueError:  # the salt is malformed
+            return False
+
+    def close(self) -> None:
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def _run(self, function: Callable[..., T], *arguments: Any) -> T:
+        if self._waiting >= WAITING_MAX:
+            raise errors.REQUEST_TOO_MANY_REQUESTS()
+        self._waiting += 1
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._threads, function, *arguments)
+        finally:
+            self._waiting -= 1

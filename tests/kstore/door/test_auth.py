@@ -1,0 +1,444 @@
+"""Auth through etcd's protocol: one script for our store and for etcd, then tokens, the native protocol and peers."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import threading
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import bcrypt
+import pytest
+from google.protobuf.json_format import MessageToDict
+from structlog.testing import capture_logs
+
+from kcore.config import split_address
+from kcore.env import Env
+from kcore.etcd import errors
+from kcore.etcd.client import Client
+from kcore.network.grpc.status import Code, GrpcError
+from kcore.sim import World
+from kstore.client import StoreClient
+from kstore.command import Action, Caller, Command
+from kstore.config import StoreConfig
+from kstore.door import passwords
+from kstore.door.callers import Callers
+from kstore.errors import BadRequest, Denied
+from kstore.member.verify import _dated_hash
+from kstore.wire import LEVEL, FrameReader, Hello, Op, Peer, Role, cluster_id, frame, pack, unpack
+from tests import etcd
+from tests.kstore.door.simulated import Simulated, simulated
+from tests.kstore.test_levels import raised
+from tests.kstore.test_tls import trusting
+from tests.sim.kstore.store_world import PORT
+from tests.support.certificates import Authority
+from tests.support.waiting import until
+
+Stores = Callable[..., Awaitable[Any]]
+
+OK: dict[str, Any] = {}
+DENIED, NOBODY, BAD_TOKEN = errors.PERMISSION_DENIED, errors.USER_EMPTY, errors.INVALID_AUTH_TOKEN
+READ, WRITE, BOTH = range(3)
+
+
+def put(key: bytes, **fields: Any) -> dict[str, Any]:
+    return {'request_put': {'key': key, **fields}}
+
+
+def perm(role: str, kind: int, key: bytes, end: bytes = b'') -> dict[str, Any]:
+    return {'name': role, 'perm': {'permType': kind, 'key': key, 'range_end': end}}
+
+
+def unknown(text: str) -> Callable[[], GrpcError]:
+    return lambda: GrpcError(Code.UNKNOWN, text)
+
+
+# Who calls, the method, the request, our answer, and that of etcd 3.4.23 if it differs (None: it is not asked).
+# Where they differ, ours is that of etcd's later source. A login keeps its token under the name of who calls.
+SCRIPT: list[tuple[Any, ...]] = [
+    ('', 'AuthStatus', {}, {'authRevision': '1'}, None),
+    ('', 'AuthDisable', {}, OK),
+    ('', 'AuthEnable', {}, errors.ROOT_USER_NOT_EXIST),
+    ('', 'UserAdd', {'password': 'p'}, NOBODY),
+    ('', 'UserAdd', {'name': 'root', 'password': 'secret'}, OK),
+    ('', 'UserAdd', {'name': 'root', 'password': 'p'}, errors.USER_ALREADY_EXIST),
+    ('', 'Authenticate', {'name': 'root', 'password': 'secret'}, errors.AUTH_NOT_ENABLED),
+    ('', 'AuthEnable', {}, errors.ROOT_ROLE_NOT_EXIST),
+    ('', 'UserGrantRole', {'user': 'root', 'role': 'root'}, OK),
+    ('', 'UserGrantRole', {'user': 'root', 'role': 'root'}, OK),
+    ('', 'UserGrantRole', {'user': 'root', 'role': 'app'}, errors.ROLE_NOT_FOUND),
+    ('', 'UserGrantRole', {'user': 'zoë', 'role': 'root'}, errors.USER_NOT_FOUND),
+    ('', 'UserAdd', {'name': 'zoë', 'password': 'pä ss'}, OK),
+    ('', 'UserAdd', {'name': 'cert', 'options': {'no_password': True}}, OK),
+    ('', 'UserAdd', {'name': 'x', 'password': 'p' * 73}, unknown('bcrypt: password length exceeds 72 bytes'), None),
+    ('', 'RoleAdd', {}, errors.ROLE_EMPTY),
+    ('', 'RoleAdd', {'name': 'more'}, OK),
+    ('', 'RoleAdd', {'name': 'app'}, OK),
+    ('', 'RoleAdd', {'name': 'app'}, errors.ROLE_ALREADY_EXIST),
+    ('', 'RoleGrantPermission', {'name': 'app'}, errors.PERMISSION_NOT_GIVEN, None),  # 3.4.23 crashes
+    ('', 'RoleGrantPermission', perm('none', READ, b'a'), errors.ROLE_NOT_FOUND),
+    ('', 'RoleGrantPermission', perm('app', READ, b'b', b'a'), errors.INVALID_AUTH_MGMT, None),
+    ('', 'RoleGrantPermission', perm('app', WRITE, b'w'), OK),
+    ('', 'RoleGrantPermission', perm('app', READ, b'a', b'c'), OK),
+    ('', 'RoleGrantPermission', perm('app', BOTH, b'a', b'c'), OK),
+    ('', 'RoleGrantPermission', perm('more', READ, b'c', b'e'), OK),
+    ('', 'RoleGrantPermission', perm('more', READ, b'x', b'\0'), OK),
+    ('', 'UserGrantRole', {'user': 'zoë', 'role': 'more'}, OK),
+    ('', 'UserGrantRole', {'user': 'zoë', 'role': 'app'}, OK),
+    ('', 'AuthEnable', {}, OK),
+    # logins
+    ('', 'KV/Put', {'key': b'a'}, NOBODY),
+    ('', 'KV/Range', {'key': b'a'}, NOBODY),
+    ('', 'UserList', {}, NOBODY),
+    ('', 'AuthDisable', {}, NOBODY),
+    ('', 'Watch', {'key': b'a'}, NOBODY, None),
+    ('', 'Lease/LeaseGrant', {'ID': 1, 'TTL': 600}, NOBODY, None),
+    ('', 'Lease/LeaseTimeToLive', {'ID': 1}, NOBODY, None),
+    ('', 'Lease/LeaseLeases', {}, NOBODY, None),
+    ('stranger', 'KV/Put', {'key': b'a'}, BAD_TOKEN),
+    ('root', 'Authenticate', {'name': 'root', 'password': 'wrong'}, errors.AUTH_FAILED),
+    ('root', 'Authenticate', {'name': 'none', 'password': 'secret'}, errors.AUTH_FAILED),
+    ('root', 'Authenticate', {'name': 'cert'},
+     unknown('auth: authentication failed, password was given for no password user')),
+    ('root', 'Authenticate', {'name': 'root', 'password': 'secret'}, OK),
+    ('zoë', 'Authenticate', {'name': 'zoë', 'password': 'pä ss'}, OK),
+    ('root', 'AuthEnable', {}, OK),
+    ('root', 'AuthStatus', {}, {'enabled': True, 'authRevision': '14'}, None),
+    # accounts
+    ('root', 'UserList', {}, {'users': ['cert', 'root', 'zoë']}),
+    ('root', 'RoleList', {}, {'roles': ['app', 'more']}),
+    ('root', 'UserGet', {'name': 'none'}, errors.USER_NOT_FOUND),
+    ('root', 'RoleGet', {'role': 'root'}, errors.ROLE_NOT_FOUND),
+    ('root', 'UserDelete', {'name': 'root'}, errors.INVALID_AUTH_MGMT),
+    ('root', 'RoleDelete', {'role': 'root'}, errors.INVALID_AUTH_MGMT),
+    ('root', 'UserRevokeRole', {'name': 'root', 'role': 'root'}, errors.INVALID_AUTH_MGMT),
+    ('root', 'UserRevokeRole', {'name': 'cert', 'role': 'app'}, errors.ROLE_NOT_GRANTED),
+    ('root', 'RoleRevokePermission', {'role': 'app', 'key': b'a'}, errors.PERMISSION_NOT_GRANTED),
+    ('zoë', 'UserGet', {'name': 'zoë'}, {'roles': ['app', 'more']}),
+    ('zoë', 'RoleGet', {'role': 'app'},
+     {'perm': [{'permType': 'READWRITE', 'key': 'YQ==', 'range_end': 'Yw=='}, {'permType': 'WRITE', 'key': 'dw=='}]}),
+    ('zoë', 'UserGet', {'name': 'root'}, DENIED),
+    ('zoë', 'RoleGet', {'role': 'none'}, DENIED),
+    ('zoë', 'RoleList', {}, DENIED),
+    ('zoë', 'UserGrantRole', {'user': 'zoë', 'role': 'root'}, DENIED),
+    ('zoë', 'UserChangePassword', {'name': 'zoë', 'password': 'p'}, DENIED),
+    # keys
+    ('zoë', 'KV/Put', {'key': b'b', 'prev_kv': True}, OK),
+    ('zoë', 'KV/Put', {'key': b'c'}, DENIED),
+    ('zoë', 'KV/Put', {'key': b'w'}, OK),
+    ('zoë', 'KV/Put', {'key': b'w\0'}, DENIED),
+    ('zoë', 'KV/Put', {'key': b'w', 'prev_kv': True}, DENIED),
+    ('zoë', 'KV/Range', {'key': b'a', 'range_end': b'e', 'count_only': True}, {'count': '1'}),
+    ('zoë', 'KV/Range', {'key': b'a', 'range_end': b'e\0'}, DENIED),
+    ('zoë', 'KV/Range', {'key': b'a', 'range_end': b'\0', 'serializable': True}, DENIED),
+    ('zoë', 'KV/Range', {'key': b'y', 'range_end': b'\0'}, OK),
+    ('zoë', 'KV/DeleteRange', {'key': b'a', 'range_end': b'd'}, DENIED),
+    ('zoë', 'KV/DeleteRange', {'key': b'w', 'prev_kv': True}, DENIED),
+    ('zoë', 'KV/DeleteRange', {'key': b'w'}, {'deleted': '1'}),
+    ('zoë', 'KV/Txn', {'compare': [{'key': b'w'}]}, DENIED),
+    ('zoë', 'KV/Txn', {'compare': [{'key': b'w'}], 'success': [put(b'a')]}, DENIED),
+    ('zoë', 'KV/Txn', {'success': [put(b'a')], 'failure': [put(b'c')]}, DENIED),
+    ('zoë', 'KV/Txn', {'success': [{'request_txn': {'success': [put(b'c')]}}]}, DENIED, None),
+    ('zoë', 'KV/Txn', {'success': [put(b'w', prev_kv=True)]}, DENIED, None),
+    ('zoë', 'KV/Compact', {'revision': 2}, DENIED, None),
+    ('root', 'KV/Compact', {'revision': 2}, OK),
+    ('zoë', 'Watch', {'key': b'a', 'range_end': b'e'}, {'created': True}),
+    ('zoë', 'Watch', {'key': b'w'}, DENIED),
+    # leases
+    ('zoë', 'Lease/LeaseGrant', {'ID': 1, 'TTL': 600}, {'ID': '1', 'TTL': '600'}),
+    ('zoë', 'KV/Put', {'key': b'a', 'lease': 1}, OK),
+    ('zoë', 'KeepAlive', {'ID': 1}, {'ID': '1', 'TTL': '600'}),
+    ('zoë', 'Lease/LeaseLeases', {}, {'leases': [{'ID': '1'}]}),
+    ('root', 'KV/Put', {'key': b'f', 'lease': 1}, OK),
+    ('zoë', 'KV/Put', {'key': b'b', 'lease': 1}, DENIED),
+    ('zoë', 'Lease/LeaseRevoke', {'ID': 1}, DENIED),
+    ('zoë', 'KeepAlive', {'ID': 1}, DENIED, None),
+    ('zoë', 'Lease/LeaseTimeToLive', {'ID': 1, 'keys': True}, DENIED, None),
+    ('zoë', 'Lease/LeaseLeases', {}, DENIED, None),
+    ('zoë', 'Lock/Lock', {'name': b'f'}, DENIED, unknown('etcdserver: permission denied')),
+    # changes apply to tokens that exist
+    ('root', 'RoleRevokePermission', {'role': 'app', 'key': b'w'}, OK),
+    ('zoë', 'KV/Put', {'key': b'w'}, DENIED),
+    ('root', 'RoleDelete', {'role': 'more'}, OK),
+    ('zoë', 'KV/Range', {'key': b'd'}, DENIED),
+    ('zoë', 'UserGet', {'name': 'zoë'}, {'roles': ['app']}),
+    ('root', 'UserChangePassword', {'name': 'zoë', 'password': 'new'}, OK),
+    ('zoë', 'KV/Put', {'key': b'b'}, BAD_TOKEN),
+    ('zoë', 'Authenticate', {'name': 'zoë', 'password': 'new'}, OK),
+    ('zoë', 'KV/Put', {'key': b'b'}, OK),
+    ('root', 'UserDelete', {'name': 'zoë'}, OK),
+    ('root', 'UserAdd', {'name': 'zoë', 'password': 'new'}, OK),
+    ('zoë', 'KV/Range', {'key': b'b'}, BAD_TOKEN),
+    ('root', 'AuthDisable', {}, OK),
+    ('', 'KV/Put', {'key': b'c'}, OK),
+    ('root', 'KV/Put', {'key': b'c'}, OK, BAD_TOKEN),
+    ('', 'AuthEnable', {}, OK),
+    ('root', 'KV/Put', {'key': b'c'}, BAD_TOKEN),
+]  # fmt: skip
+STREAMS = {'Watch': 'Watch/Watch', 'KeepAlive': 'Lease/LeaseKeepAlive', 'Snapshot': 'Maintenance/Snapshot'}
+
+
+async def ask(client: Client, method: str, fields: dict[str, Any]) -> Any:
+    if method not in STREAMS:
+        return await client.call(method if '/' in method else f'Auth/{method}', **fields)
+    stream = client.stream(STREAMS[method])
+    stream.send(**({'create_request': fields} if method == 'Watch' else fields))
+    try:
+        return await stream.read()
+    finally:
+        stream.cancel()
+
+
+def described(error: GrpcError) -> str:
+    """An error in the words of gRPC's Go library, which a refused watch gives as its reason."""
+    return f'rpc error: code = {error.code.name.title().replace("_", "")} desc = {error}'
+
+
+async def surprises(client: Client, column: int) -> list[str]:
+    tokens, found = {'stranger': b'abc.1'}, []
+    for who, method, fields, *answers in SCRIPT:
+        if (wanted := answers[column]) is None:
+            continue
+        client.metadata = {b'token': tokens[who]} if who in tokens and method != 'Authenticate' else {}
+        try:
+            answer: Any = MessageToDict(await ask(client, method, fields), preserving_proto_field_name=True)
+            answer.pop('header', None)
+            if 'token' in answer:
+                tokens[who] = answer.pop('token').encode()
+            answer = answer.get('cancel_reason', answer)
+        except GrpcError as e:
+            answer = described(e)
+        if answer != (described(wanted()) if callable(wanted) else wanted):
+            found.append(f'{who} {method} {fields}: {answer}')
+    return found
+
+
+async def test_the_script_gets_the_answers_of_etcd(stores: Stores):
+    store = await stores(1, bcrypt_cost=4)
+    await store.leader()
+    assert await surprises(await store.etcd(1), 0) == []
+
+
+@pytest.mark.needs('etcd')
+async def test_etcd_itself_gives_the_answers_of_the_script(env: Env, tmp_path: Path):
+    with (
+        etcd.running(tmp_path) as real,
+        contextlib.closing(await Client.connect(env, *split_address(real.addresses[0]))) as client,
+    ):
+        assert await surprises(client, -1) == []
+
+
+async def enable(client: Client, **users: str) -> None:
+    """Add root and these users, each with the role of its name, which may write its prefix; then enable auth."""
+    for name, prefix in {'root': '', **users}.items():
+        await client.call('Auth/UserAdd', name=name, password=name)
+        if prefix:
+            await client.call('Auth/RoleAdd', name=name)
+            await client.call(
+                'Auth/RoleGrantPermission', **perm(name, BOTH, prefix.encode(), prefix.encode() + b'\xff')
+            )
+        await client.call('Auth/UserGrantRole', user=name, role=name)
+    await client.call('Auth/AuthEnable')
+
+
+async def login(client: Client, name: str = 'root') -> dict[bytes, bytes]:
+    client.metadata = {b'token': (await client.call('Auth/Authenticate', name=name, password=name)).token.encode()}
+    return client.metadata
+
+
+async def test_a_token_works_at_once_at_every_member_and_after_restarts_and_joins(stores: Stores):
+    store = await stores(3, bcrypt_cost=4, request_timeout_s=60)
+    leader = await store.leader()
+    clients = [await store.etcd(i) for i in store.addresses]
+    for i in store.addresses:  # so that the leader has reached each
+        await (await store.client(endpoints=[store.endpoints[i - 1]], deadline_s=60)).revision()
+    await clients[leader - 1].call('Auth/RoleAdd', name='raises the level')
+    await (await store.client(deadline_s=60)).member_add(4, store.add(4))
+    await enable(clients[leader - 1], app='/app')
+    token = await login(clients[leader - 1], 'app')
+    for client in clients:
+        client.metadata = token
+        await client.call('KV/Put', key=b'/app/a')
+    await store.kill(leader)
+    await store.start(leader)
+    again = await store.etcd(leader)
+    again.metadata = token
+    assert (await again.call('KV/Range', key=b'/app/a')).kvs[0].version == 3
+    await store.start(4, join=True)
+    joined = await store.client(endpoints=store.endpoints[3:], deadline_s=60)
+    await until(joined.status, lambda status: status['auth'])
+    learner = await store.etcd(4)
+    learner.metadata = token
+    assert (await learner.call('KV/Range', key=b'/app/a', serializable=True)).count == 1
+
+
+@simulated(3)
+async def test_a_member_that_has_missed_the_enabling_of_auth_lets_nobody_past_it(store: Simulated):
+    behind, leader, client = store.follower, store.leader(), await store.etcd()
+    with_token, anonymous = await store.etcd(behind), await store.etcd(behind)
+    native = store.world.host('native').env
+    reader = StoreClient([(behind.host.name, PORT)], native, deadline_s=30)
+    await reader.start()
+    await client.call('Auth/UserAdd', name='root', options={'no_password': True})
+    await client.call('Auth/UserGrantRole', user='root', role='root')
+    store.world.net.cut(leader.host.name, behind.host.name, both=False)
+    await client.call('Auth/AuthEnable')
+    leader.member.node.propose(Command(Action.AUTH, ['offer secret', b's']).encode(), lambda _: None)
+    await until(lambda: leader.member.fsm.auth.accounts.secret)
+    token = Callers(leader.member.config, leader.member.fsm, store.world.clock).issue(Caller('root'))
+    with_token.metadata = {b'token': token.encode()}
+    assert not behind.member.fsm.auth.enabled
+    forged: list[bytes] = []
+    behind.member.router.submit(Op.WRITE, Command(Action.COMPACT, [1]).encode(), forged.append)
+    attempts = asyncio.gather(
+        with_token.call('KV/Put', key=b'a'), ask(with_token, 'KeepAlive', {'ID': 1}),
+        anonymous.call('KV/Put', key=b'b'), anonymous.call('KV/Range', key=b'a'), reader.get(b'a'), reader.leases(),
+        return_exceptions=True,
+    )  # fmt: skip
+    await asyncio.sleep(0.05)
+    store.world.net.heal()
+    outcomes = [type(outcome).__name__ for outcome in await attempts]
+    assert outcomes == ['PutResponse', 'LeaseKeepAliveResponse', 'GrpcError', 'GrpcError', 'Denied', 'Denied']
+    assert (await until(lambda: forged))[0][0] == Denied.code
+    await reader.close()
+
+
+def test_a_token_ends_where_it_was_not_used_for_its_time_to_live_and_cannot_be_altered():
+    world, machine = World(1), raised()
+    for change in (('add user', 'root', b''), ('grant role', 'root', 'root'), ('enable',), ('offer secret', b's')):
+        machine.do(Action.AUTH, *change)
+    root = Caller('root', machine.fsm.auth.user('root').since)
+    here, there = (Callers(StoreConfig(data_dir=Path()), machine.fsm, world.clock) for _ in range(2))
+
+    def invalid(callers: Callers, token: bytes) -> None:
+        with pytest.raises(Denied, match='invalid auth token'):
+            callers.verify(token)
+
+    async def main() -> None:
+        token = here.issue(root).encode()
+        for at in range(len(token)):
+            invalid(there, token[:at] + (b'A' if token[at] != ord('A') else b'B') + token[at + 1 :])
+        for _ in range(3):
+            await asyncio.sleep(299)
+            assert here.verify(token) == root
+        invalid(there, token)
+        await asyncio.sleep(301)
+        invalid(here, token)
+
+    world.run(main())
+
+
+async def test_a_write_is_checked_against_the_accounts_at_the_time_that_it_is_applied():
+    machine = raised()
+    for change in (('add user', 'root', b''), ('grant role', 'root', 'root'), ('enable',)):
+        machine.do(Action.AUTH, *change)
+    fsm, root = machine.fsm, Caller('root', machine.fsm.auth.user('root').since)
+    swap = Command(Action.TXN, [[[b'a', None, 2, 0, 9]], [[1, b'a']], [[3, b'a']]], client=1, caller=root).encode()
+    assert fsm.refusal(swap) is not None
+    before = await _dated_hash(fsm.store, fsm.auth, 1)
+    machine.do(Action.AUTH, 'set password', 'root', b'new')
+    assert fsm.refusal(swap) is None, 'a lost swap would show the value'
+    assert machine.raw(swap) == (Denied.code, ['invalid auth token', []])
+    assert machine.do(Action.PUT, b'a', b'', client=2) == (Denied.code, ['user name is empty', []])
+    assert (await _dated_hash(fsm.store, fsm.auth, 1))[1] != before[1]
+
+
+async def test_requests_are_served_while_a_password_is_checked_and_a_flood_of_logins_is_refused(
+    stores: Stores, monkeypatch: pytest.MonkeyPatch
+):
+    store = await stores(1, bcrypt_cost=4)
+    client = await store.etcd(1)
+    await enable(client)
+    await login(client)
+    costly = base64.b64encode(b'$2a$31$' + bcrypt.hashpw(b'', bcrypt.gensalt(4))[7:]).decode()
+    await client.call('Auth/UserAdd', name='slow', password='slow')
+    await client.call('Auth/UserChangePassword', name='slow', hashedPassword=costly)
+    with pytest.raises(GrpcError, match='authentication failed'):
+        await login(client, 'slow')
+    entered, go_on = threading.Event(), threading.Event()
+    monkeypatch.setattr(bcrypt, 'checkpw', lambda *_: entered.set() or go_on.wait(60))
+    monkeypatch.setattr(passwords, 'WAITING_MAX', 1)
+    first = asyncio.create_task(login(client))
+    await until(entered.is_set)
+    await client.call('KV/Put', key=b'a')
+    with pytest.raises(GrpcError, match='too many requests'):
+        await login(client)
+    assert not first.done()
+    go_on.set()
+    await first
+
+
+async def test_a_certificate_names_its_user_and_the_native_protocol_is_open_to_root_alone(
+    stores: Stores, tmp_path: Path
+):
+    authority = Authority(tmp_path)
+    cert, key = authority.issue('member', 'member')
+    store = await stores(1, bcrypt_cost=4, tls_cert=cert, tls_key=key, tls_ca=authority.file, root_common_names=['api'])
+    tls = {name: trusting(authority, authority.issue(name, name)) for name in ('root', 'app', 'api', 'none')}
+    door = {name: await store.etcd(1, trusting(authority, authority.issue(name, name))()) for name in tls}
+    native = {name: await store.client(tls=tls[name], deadline_s=60) for name in tls}
+    await enable(door['none'], app='/app')
+    await door['app'].call('KV/Put', key=b'/app/a')
+    for name in ('app', 'none'):
+        with pytest.raises(GrpcError, match='permission denied'):
+            await door[name].call('KV/Put', key=b'/a')
+        one = native[name]
+        for attempt in (
+            one.get(b'/app/a'), one.get(b'/app/a', serializable=True), one.put(b'/app/a', b''), one.revision(),
+            one.leases(), one.lease_ttl(1), one.lease_keepalive(1), one.usage(), one.content_hash(), one.defragment(),
+            one.member_remove(1), anext(one.snapshot()), one.watch(b'/app/a', None, revision=1).__aenter__(),
+        ):  # fmt: skip
+            with pytest.raises(Denied, match='auth is enabled: use etcdctl'):
+                await attempt
+    for name in ('root', 'api'):
+        await door[name].call('KV/Put', key=b'/a')
+        assert (await native[name].cas(b'/' + name.encode(), 0, b'')).succeeded
+    await login(door['root'], 'app')
+    with pytest.raises(GrpcError, match='permission denied'):
+        await door['root'].call('KV/Put', key=b'/a')  # a token counts before the certificate
+
+
+@contextlib.asynccontextmanager
+async def greeted(address: str, hello: Hello) -> Any:
+    reader, writer = await asyncio.open_connection(*split_address(address))
+    with contextlib.closing(writer):
+        writer.write(hello.encode())
+        yield reader, writer
+
+
+async def test_a_client_can_neither_name_the_caller_of_its_command_nor_pose_as_a_peer(stores: Stores):
+    store = await stores(2, bcrypt_cost=4, request_timeout_s=60)
+    leader = await store.leader()
+    address, client = store.addresses[leader], await store.etcd(leader)
+    as_root = Command(Action.PUT, [b'forged', b''], caller=Caller('root')).encode()
+    forward = frame(pack([Peer.FORWARD, [[1 << 40, Op.WRITE, as_root, None]]]))
+    peer = Hello(Role.PEER, cluster_id('kubeling'), 3 - leader, level=LEVEL, proof=b'guessed')
+    async with greeted(address, Hello(Role.CLIENT, 0, 0)) as (reader, writer):
+        await client.call('Auth/RoleAdd', name='any')
+        writer.write(frame(pack([1, Op.WRITE, as_root])))
+        frames, answers = FrameReader(), []
+        while len(answers) < 2:
+            answers += frames.feed(await reader.read(4096))
+        assert unpack(answers[1])[:2] == [1, BadRequest.code]
+    with capture_logs() as logs:
+        async with contextlib.AsyncExitStack() as stack:
+            links = [await stack.enter_async_context(greeted(address, peer))]
+            await links[0][0].read(1)
+            await enable(client)
+            newcomer = Hello(Role.PEER, peer.cluster, 9, store.add(9), LEVEL)
+            links += [await stack.enter_async_context(greeted(address, hello)) for hello in (peer, newcomer)]
+            for _, writer in links:
+                writer.write(forward)
+            for reader, _ in links:
+                with contextlib.suppress(ConnectionResetError):
+                    await reader.read()
+    reasons = [line['err'] for line in logs if line['event'] == 'connection refused']
+    assert [sum(text in reason for reason in reasons) for text in ('it is not the member at', 'names member 9')] == [
+        2,
+        1,
+    ]
+    await login(client)
+    assert (await client.call('KV/Range', key=b'forged')).count == 0
