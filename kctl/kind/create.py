@@ -17,6 +17,7 @@ from kcore.contracts import nodemounts
 from kcore.env import Env
 from kcore.features.choice import Wish
 from kcore.meta.gvk import NODES, SERVICEACCOUNTS
+from kcore.tasks import causes
 from kctl.kind import clusters
 from kctl.kind.plan import ROLE, NodePlan, Plan
 from kctl.local import cluster, launch, lock, release, removal
@@ -75,8 +76,8 @@ def create(
 def _in_kinds_words(*, retain: bool) -> Iterator[None]:
     try:
         yield
-    except ClusterError as e:
-        text = re.sub(r", or [\w ]+ with --\w+ ''", '', str(e))
+    except* ClusterError as e:
+        text = re.sub(r", or [\w ]+ with --\w+ ''", '', str(causes(e)[0]))
         text = re.sub('|'.join(FIELDS), lambda option: FIELDS[option[0]], text)
         raise ClusterError(text if retain else re.sub(r'; see /.*', '; --retain keeps the logs.', text)) from e
 
