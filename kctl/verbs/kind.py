@@ -28,7 +28,6 @@ from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
 from kctl.verbs.lib.session import Flags, Session, Verb, say
 from kctl.verbs.lib.suggestions import Commands
-from knode.images.reference import parse
 from knode.node.errors import ImageError
 
 VERSION = '0.33.0'
@@ -303,19 +302,22 @@ def load_archives(archives: Sequence[str], name: str, nodes: Sequence[str]) -> N
 @NAME
 @NODES
 def load_images(names: Sequence[str], name: str, nodes: Sequence[str]) -> None:
-    """Load images of Docker or Podman."""
+    """Load images of Docker or Podman, or else those that `kctl image build` has made."""
     with _targets(name, nodes) as targets:
         sys.exit(max(_load_image(image, targets) for image in dict.fromkeys(names)))
 
 
 def _load_image(image: str, nodes: Sequence[image_verbs.Node]) -> int:
-    full_name = str(parse(image))
-    if engine := images.engine_with(image):
-        _remark(f'Image: "{image}" comes from {engine}.')
-        with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:
-            images.save(engine, image, archive := Path(folder) / 'image.tar')
-            return image_verbs.load_archive(str(archive), full_name, nodes)  # Podman has named it localhost/…
-    if all(any(full_name in one['tags'] for one in node.http.get(node.path)['items']) for node in nodes):
-        _remark(f'Image: "{image}" found to be already present on all nodes.')
-        return 0
-    raise CliError(f'image: "{image}" not present locally: neither Docker nor Podman has it')
+    with imports.quickly():
+        from kctl.builder.images import built  # noqa: PLC0415 — only this command reads the builder's cache
+
+    with built(image) as ours:
+        if engine := images.engine_with(image):
+            if ours:
+                _warn(f'both {engine} and `kctl image build` have "{image}"; that of {engine} is loaded')
+            with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:
+                images.save(engine, image, archive := Path(folder) / 'image.tar')
+                return image_verbs.load_archive(str(archive), image, nodes)  # Podman has named it localhost/…
+        if ours is None:
+            raise CliError(f'image: "{image}" not present locally: not in Docker, Podman or `kctl image build`')
+        return image_verbs.load_images([ours], nodes)

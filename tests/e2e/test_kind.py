@@ -14,7 +14,7 @@ from tests.registry.content import Entry, tar
 from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes', 'userns', 'curl')]
-ENGINES = {'docker': 'exit 1', 'podman': 'case "$*" in "save -o"*) cp app.tar "$3";; *) test "$3" = app:1;; esac'}
+ENGINES = {'docker': 'exit 1', 'podman': 'case "$*" in "save -o"*) cp own.tar "$3";; *) test "$3" = own:1;; esac'}
 """A Docker without a daemon, and a Podman that has one image."""
 
 
@@ -23,6 +23,13 @@ def test_the_page_prints_what_it_shows(new_cluster, tmp_path):
     shell.settings['KUBECONFIG'] = ''
     [config] = blocks(page, 'yaml')
     (tmp_path / 'kind.yaml').write_text(f'{config}networking: {{apiServerPort: {shell.port_base + 3}}}')
+    for folder in ('app', 'bin'):
+        (tmp_path / folder).mkdir()
+    (tmp_path / 'app/Dockerfile').write_text('FROM scratch\nCOPY Dockerfile /')
+    (tmp_path / 'own.tar').write_bytes(tar(docker_save(['localhost/own:1'], [[Entry('a')]])))
+    for engine, script in ENGINES.items():
+        (tmp_path / 'bin' / engine).write_text(f'#!/bin/sh\n{script}')
+        (tmp_path / 'bin' / engine).chmod(0o755)
 
     def typed(command: str) -> str:
         return shell.run('bash', '-c', f'cd {shlex.quote(str(tmp_path))}\n{command}').stdout
@@ -34,12 +41,8 @@ def test_the_page_prints_what_it_shows(new_cluster, tmp_path):
         assert taint == {'key': 'node-role.kubernetes.io/control-plane', 'effect': 'NoSchedule'}
         assert list(tmp_path.glob('logs/kind-worker/pods/default_web-*/nginx/0.log'))
         assert 'already exist for a cluster' in shell.kctl('kind', 'create', 'cluster', check=False).stderr
-        (tmp_path / 'app.tar').write_bytes(tar(docker_save(['localhost/app:1'], [[Entry('a')]])))
-        for engine, script in ENGINES.items():
-            (tmp_path / 'bin' / engine).write_text(f'#!/bin/sh\n{script}')
-            (tmp_path / 'bin' / engine).chmod(0o755)
-        loaded = typed('PATH=bin:$PATH; kind load docker-image app:1 no:1 --nodes=kind-worker 2>&1 || echo failed')
-        assert re.search(r'(?s)from podman.*kind-worker: loaded docker.io/library/app:1.*"no:1" not.*failed', loaded)
+        loaded = typed('PATH=bin:$PATH; kind load docker-image own:1 no:1 --nodes=kind-worker 2>&1 || echo failed')
+        assert re.fullmatch(r'kind-worker: loaded docker.io/library/own:1 .*\n.*"no:1" not present.*\nfailed\n', loaded)
     finally:
         replay(delete + after, lambda command: typed(f'PATH=bin:$PATH\n{command}'))
     assert not list((tmp_path / 'home/.local/share/kubeling/kind').iterdir())
