@@ -168,7 +168,7 @@ def merged(base: Records, layers: tuple[Layer, ...], table: int, start: bytes, e
 
 
 def _with_long(short: Records, long: LongKeys, table: Table, start: bytes, end: bytes | None) -> Records:
-    return heapq.merge(short, long.scan(table, start, end)) if long.keys else short
+    return heapq.merge(short, long.scan(table, start, end)) if long.values else short
 
 
 class Engine:
@@ -206,15 +206,20 @@ class Engine:
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         if len(key) > STORED_BYTES_MAX:
-            self._active.set(Table.META, *self._long.set(table, key, value))
+            self._set_long(table, key, value)
         else:
             self._active.set(table, key, value)
 
     def delete(self, table: Table, key: bytes) -> None:
         if len(key) > STORED_BYTES_MAX:
-            self._active.set(Table.META, *self._long.set(table, key, None))
+            self._set_long(table, key, None)
         else:
             self._active.set(table, key, None)
+
+    def _set_long(self, table: Table, key: bytes, value: bytes | None) -> None:
+        self._long.set(table, key, value)
+        self._active.records += 1  # the flush moves the row there
+        self._active.bytes += len(key)
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
         """Records with start <= key < end, ascending. Use it up before the next write or `await`."""
@@ -227,6 +232,8 @@ class Engine:
 
     async def flush(self, applied: int) -> None:
         """Make everything written so far durable, as the state after entry `applied`. The caller holds `lock`."""
+        for name, row in self._long.take_unsaved():
+            self._active.set(Table.META, name, row)
         if self._frozen.records == 0:  # else an earlier flush failed: its layer goes first, with this one on top
             self._frozen, self._active = self._active, Layer()
         else:

@@ -16,40 +16,64 @@ STORED_BYTES_MAX = 488
 """The longest key that is stored as it is. LMDB allows 511 bytes, and 0.2.0 wrote up to this many."""
 PREFIX, END = b'long/', b'long0'
 """The range of these rows in `Table.META`."""
+INSERTS_MAX = 1_000
+"""New keys that are inserted one by one. For more, sorting all keys is faster."""
+
+_Place = tuple[int, bytes]
 
 
 class LongKeys:
-    """The long keys of all tables, with their values."""
+    """The long keys of all tables, with their values. Changes are sorted in when a scan needs them."""
 
     def __init__(self, stored: Iterable[tuple[bytes, bytes]] = ()) -> None:
-        self._values: dict[tuple[int, bytes], bytes] = {}
+        self.values: dict[_Place, bytes | None] = {}
+        """None for a deleted row that is still in `_sorted` or `_new`."""
         for _, row in stored:
             table, key, value = unpack(row)
-            self._values[table, key] = value
-        self.keys = sorted(self._values)
+            self.values[table, key] = value
+        self._sorted = sorted(self.values)
+        self._new: list[_Place] = []
+        self._deleted = 0
+        self._unsaved: dict[bytes, bytes | None] = {}
 
     def get(self, table: int, key: bytes) -> bytes | None:
-        return self._values.get((table, key))
+        return self.values.get((table, key))
 
-    def set(self, table: int, key: bytes, value: bytes | None) -> tuple[bytes, bytes | None]:
-        """Put a row, or delete it if `value` is None. Returns the same change as it is stored."""
+    def set(self, table: int, key: bytes, value: bytes | None) -> None:
+        """Put a row, or delete it if `value` is None."""
         place, name = (int(table), key), PREFIX + hashlib.sha256(bytes([table]) + key).digest()
-        if value is None:
-            if self._values.pop(place, None) is not None:
-                del self.keys[bisect_left(self.keys, place)]
-            return name, None
-        if place not in self._values:
-            insort(self.keys, place)
-        self._values[place] = value
-        return name, pack((*place, value))
+        self._unsaved[name] = None if value is None else pack((*place, value))
+        if place not in self.values:
+            self._new.append(place)
+        self.values[place] = value
+        self._deleted += value is None
+        if 2 * self._deleted > len(self.values):
+            self.values = {place: value for place, value in self.values.items() if value is not None}
+            self._sorted, self._new = ([p for p in places if p in self.values] for places in (self._sorted, self._new))
+            self._deleted = 0
+
+    def take_unsaved(self) -> list[tuple[bytes, bytes | None]]:
+        """The changes of `Table.META` since the last call, in order."""
+        unsaved, self._unsaved = self._unsaved, {}
+        return sorted(unsaved.items())
 
     def scan(self, table: int, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+        places = self._ordered()
         stop = (table + 1, b'') if end is None else (table, end)
-        for at in range(bisect_left(self.keys, (table, start)), bisect_left(self.keys, stop)):
-            place = self.keys[at]
-            yield place[1], self._values[place]
+        for at in range(bisect_left(places, (table, start)), bisect_left(places, stop)):
+            if (value := self.values[places[at]]) is not None:
+                yield places[at][1], value
 
     def copy(self) -> LongKeys:
         twin = LongKeys()
-        twin._values, twin.keys = dict(self._values), list(self.keys)
+        twin.values, twin._sorted = dict(self.values), list(self._ordered())
         return twin
+
+    def _ordered(self) -> list[_Place]:
+        new, self._new = self._new, []
+        if len(new) > INSERTS_MAX:
+            self._sorted = sorted(self._sorted + new)
+        else:
+            for place in new:
+                insort(self._sorted, place)
+        return self._sorted

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from kstore.command import Action, Caller, Command
+from kstore.engine import longkeys
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.engine.memory import MemoryBackend
@@ -160,7 +161,10 @@ def test_ranges_cover_exactly_the_keys_that_were_added():
                 assert union.covers(key, end) == (inside(key, end) <= wanted)
 
 
-async def test_keys_of_any_length_keep_their_order_through_flushes_views_and_restarts(tmp_path: Path):
+async def test_keys_of_any_length_keep_their_order_through_flushes_views_and_restarts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(longkeys, 'INSERTS_MAX', 1)
     rng, model = random.Random(2), {}
     keys = [b'k' * n + tail for n in (1, 486, 487, 488, 489, 510, 5_000) for tail in (b'', b'\0', b'a', b'\xff')]
     for _ in range(4):
