@@ -38,6 +38,8 @@ class Door:
         self.proposer = Proposer(member.router, env.clock, env.rng, member.config.request_timeout_s)
         self.acknowledged = 0
         """The newest revision of an answered write. A follower answers before it has applied the write itself."""
+        self.slow_watchers: Callable[[], int] = int
+        """Counts the watchers that read history, for the metrics."""
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._closers: list[Callable[[], object]] = []
         self._last_header = (0, 0), b''

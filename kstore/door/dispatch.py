@@ -44,6 +44,11 @@ class Dispatcher:
         self.handled: Counter[tuple[str, Code]] = Counter()
         self._node.on_leader_change(self._leader_changed)
 
+    def watch_figures(self) -> tuple[int, int]:
+        """The number of open watch streams, and of watchers that read history."""
+        ended = sum(count for (name, _), count in self.handled.items() if name == 'Watch/Watch')
+        return self.started['Watch/Watch'] - ended, self._door.slow_watchers()
+
     def serve(self, path: bytes, call: Call) -> None:
         """Raises GrpcError."""
         if path not in self._routes:

@@ -15,8 +15,10 @@ from kstore.door import translation
 from kstore.door.core import Door, Handler
 from kstore.door.proposer import outcome
 from kstore.door.reader import Reader
+from kstore.door.results import Allowance, estimate
 from kstore.model import Do
 from kstore.mvcc import txn
+from kstore.wire import pack
 
 SWEEP_POLL_S = 0.02
 
@@ -25,8 +27,8 @@ class KeyValues:
     """Range, Put, DeleteRange, Txn and Compact."""
 
     def __init__(self, door: Door) -> None:
-        self._door = door
-        self._reader = Reader(door)
+        self._door, self._store = door, door.member.store
+        self._reader, self._results = Reader(door), Allowance()
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -35,10 +37,13 @@ class KeyValues:
         }  # fmt: skip
 
     def put(self, call: Call, request: pb.PutRequest) -> None:
-        self._write(call, Action.PUT, translation.put(request), _put_response)
+        put = translation.put(request)
+        size = estimate(self._store, (Do.PUT, *put)) if request.prev_kv else 0
+        self._write(call, Action.PUT, put, _put_response, size)
 
     def delete(self, call: Call, request: pb.DeleteRangeRequest) -> None:
-        self._write(call, Action.DELETE, translation.delete(request), _delete_response)
+        delete = translation.delete(request)
+        self._write(call, Action.DELETE, delete, _delete_response, estimate(self._store, (Do.DELETE, *delete)))
 
     def txn(self, call: Call, request: pb.TxnRequest) -> None:
         asked = compares, success, failure = translation.transaction(request)
@@ -49,7 +54,8 @@ class KeyValues:
         if len(success) > 1 or len(failure) > 1:
             txn.parse(*asked)  # a duplicate key is refused without a log entry
         guard = compares[0][0] if len(compares) == 1 and compares[0][1] is None else None
-        self._write(call, Action.TXN, asked, partial(_txn_response, asked), guard)
+        size = estimate(self._store, (Do.TXN, *asked))
+        self._write(call, Action.TXN, asked, partial(_txn_response, asked), size, guard=guard)
 
     async def compact(self, call: Call, request: pb.CompactionRequest) -> pb.CompactionResponse:
         if request.revision < 0:
@@ -57,20 +63,36 @@ class KeyValues:
         (revision,) = await self._door.write(call, Action.COMPACT, request.revision)
         if request.physical:
             await self._door.up_to_date()
-            while self._door.member.store.sweeping:  # noqa: ASYNC110 — the flusher sweeps in slices
+            while self._store.sweeping:  # noqa: ASYNC110 — the flusher sweeps in slices
                 await asyncio.sleep(SWEEP_POLL_S)
         return pb.CompactionResponse(header=self._door.header(revision))
 
     def _write(
-        self, call: Call, action: Action, arguments: Sequence[Any], encode: Callable[[Any], bytes],
-        guard: bytes | None = None,
+        self, call: Call, action: Action, arguments: Sequence[Any], encode: Callable[[Any], bytes], size: int,
+        *, guard: bytes | None = None,
     ) -> None:  # fmt: skip
-        def answer(packed: bytes) -> None:
-            result = outcome(packed)
-            self._door.acknowledged = max(self._door.acknowledged, result[0])
-            call.reply(self._door.header_field(result[0]) + encode(result))
+        """`size` is an estimate of the result's."""
+        door, caller = self._door, self._door.caller(call)
 
-        self._door.proposer.propose(action, arguments, partial(call.run, answer), self._door.caller(call), guard)
+        def reply(packed: bytes) -> None:
+            result = outcome(packed)
+            door.acknowledged = max(door.acknowledged, result[0])
+            call.reply(door.header_field(result[0]) + encode(result))
+
+        def answered(packed: bytes) -> None:
+            call.run(reply, packed)
+            self._results.give_back(size)
+
+        def start() -> None:
+            if call.is_closed:
+                self._results.give_back(size)
+            else:
+                door.proposer.propose(action, arguments, answered, caller, guard)
+
+        if size:
+            self._results.take(size, lambda: len(pack(arguments)), start)
+        else:
+            door.proposer.propose(action, arguments, partial(call.run, reply), caller, guard)
 
 
 def _put_response(result: Sequence[Any]) -> bytes:

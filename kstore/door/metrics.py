@@ -37,6 +37,7 @@ class MemberCollector:
     def collect(self) -> Iterable[Metric]:
         status = self._member.status()
         backend = self._member.fsm.engine.backend
+        streams, slow = self._dispatcher.watch_figures() if self._dispatcher else (0, 0)
         gauges = {
             'etcd_server_has_leader': ('1 while a leader is known', int(status['leader'] != 0)),
             'etcd_server_is_leader': ('1 on the leader', int(status['role'] == 'leader')),
@@ -49,12 +50,12 @@ class MemberCollector:
             'etcd_debugging_mvcc_compact_revision': ('Oldest readable revision', status['compacted']),
             'etcd_debugging_mvcc_watcher_total': ('Watches', status['watches']),
             'etcd_debugging_mvcc_watch_stream_total': (
-                'Connections with watches',
-                sum(len(c.watches) > 0 for c in self._member.connections),
+                'Watch streams, and native connections with watches',
+                streams + sum(len(c.watches) > 0 for c in self._member.connections),
             ),
             'etcd_debugging_mvcc_slow_watcher_total': (
                 'Watches that still read history',
-                sum(c.watches.slow for c in self._member.connections),
+                slow + sum(c.watches.slow for c in self._member.connections),
             ),
             'etcd_server_quota_backend_bytes': ('Quota of the state, 0 for none', status['quota_bytes']),
             'etcd_server_is_learner': ('1 on a learner', int(status['member'] in status['learners'])),

@@ -164,13 +164,10 @@ class Watchers:
         self._blocked: dict[Outlet, dict[Watcher, None]] = {}
         self._is_scheduled = False
         self.hub.on_restart = self._restart
+        door.slow_watchers = lambda: sum(bool(watcher.behind) for watcher in self._all)
 
     def __len__(self) -> int:
         return len(self._all)
-
-    @property
-    def slow(self) -> int:
-        return sum(bool(watcher.behind) for watcher in self._all)
 
     def scope(self, key: bytes, end: bytes | None, flags: int = 0) -> Scope:
         return Scope(key, end, flags, self._encoding)

@@ -8,7 +8,7 @@ import pytest
 
 from kcore.etcd import messages as pb
 from kcore.network.grpc.status import Code, GrpcError
-from kstore.door import proposer, reader
+from kstore.door import proposer, reader, results
 from kstore.errors import Overloaded
 from kstore.wire import failure
 from tests.kstore.door.simulated import simulated
@@ -183,3 +183,24 @@ async def test_a_lease_lives_while_it_is_renewed_at_a_follower_and_takes_its_key
     await asyncio.sleep(2.5)
     assert (await etcd.call('Lease/LeaseTimeToLive', ID=lease)).TTL == -1
     assert not (await etcd.call('KV/Range', key=b'a')).kvs
+
+
+@simulated()
+@pytest.mark.parametrize(
+    'op',
+    [
+        {'request_range': {'key': b'big'}},
+        {'request_range': ALL},
+        {'request_put': {'key': b'big', 'prev_kv': True, 'ignore_value': True}},
+        {'request_txn': {'success': [{'request_range': {'key': b'big'}}]}},
+    ],
+)
+async def test_writes_wait_while_the_results_of_others_are_large(store, monkeypatch, op):
+    monkeypatch.setattr(results, 'RESULTS_BYTES_MAX', 15_000)
+    etcd, sessions, sizes = await store.etcd(), store.member.fsm.sessions, []
+    await etcd.call('KV/Put', key=b'big', value=bytes(10_000))
+    record = sessions.record
+    sessions.record = lambda *result: (record(*result), sizes.append(sessions.size))
+    await asyncio.gather(*(etcd.call('KV/Txn', success=[op, PUT]) for _ in range(12)))
+    assert store.member.store.revision == 14
+    assert max(sizes) < 35_000

@@ -68,12 +68,14 @@ async def test_a_watch_from_now_at_a_follower_does_not_report_an_earlier_write(s
 @simulated()
 @pytest.mark.parametrize('is_compacted', [False, True])
 async def test_a_client_that_does_not_read_is_served_from_history_later(store, monkeypatch, is_compacted):
+    monkeypatch.setattr('kcore.network.grpc.calls.CALL_UNSENT_MAX', 70_000)
     monkeypatch.setattr(client, 'WINDOW_BYTES', 70_000)
     monkeypatch.setattr(client, 'LIMITS', client.LIMITS._replace(window=70_000))
     writer, etcd = await store.etcd(), await store.etcd()
     stream = await watching(etcd)
     await put(writer, 30, 20_000)
     assert 0 < store.member.guests._front.server.unsent.used < 100_000
+    assert store.member.guests._front._dispatcher.watch_figures() == (1, 1)
     stream.send(progress_request={})
     if is_compacted:
         await writer.call('KV/Compact', revision=31)

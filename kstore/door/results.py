@@ -1,0 +1,75 @@
+"""Bounds the memory of writes that also read.
+
+Every member keeps a write's result in the door's session until it is answered, and a small request can have a large
+result. So writes wait while the results of those in flight may be large.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from kstore.errors import Overloaded
+from kstore.member.tickets import INFLIGHT_BYTES_MAX
+from kstore.model import Do, PutFlag
+from kstore.mvcc.store import Store
+
+RESULTS_BYTES_MAX = 16 * 1024 * 1024
+"""The estimated size of the results in flight at which further writes that read have to wait."""
+RANGE_BYTES = 1024 * 1024
+"""The estimate for several keys, whose size is not known without reading them."""
+CALL_BYTES = 4096
+"""What a waiting write holds beside its request."""
+_PREV_KV = int(PutFlag.PREV_KV)
+
+
+def estimate(store: Store, op: Sequence[Any]) -> int:
+    """The size of the key-values in the result of an operation, if it ran now."""
+    match op:
+        case Do.TXN, _, *branches:
+            return max(sum(estimate(store, inner) for inner in branch) for branch in branches)
+        case Do.RANGE, key, *rest:
+            return _size(store, key, rest[0] if rest else None)
+        case Do.PUT, key, _, _, flags if flags & _PREV_KV:
+            return _size(store, key, None)
+        case Do.DELETE, key, end, flags if flags & _PREV_KV:
+            return _size(store, key, end)
+    return 0
+
+
+def _size(store: Store, key: bytes, end: bytes | None) -> int:
+    return len(store.current(key) or b'') if end is None and store.whole else RANGE_BYTES
+
+
+class Allowance:
+    """Starts writes in their order, as long as their results fit."""
+
+    def __init__(self) -> None:
+        self._used = self._waiting_bytes = 0
+        self._waiting: deque[tuple[int, int, Callable[[], None]]] = deque()
+        self._is_starting = False
+
+    def take(self, size: int, request_bytes: Callable[[], int], start: Callable[[], None]) -> None:
+        """Call `start` now or later. It must lead to one `give_back`. Raises Overloaded."""
+        if not self._waiting and self._used < RESULTS_BYTES_MAX:
+            self._used += size
+            start()
+        elif self._waiting_bytes < INFLIGHT_BYTES_MAX:
+            held = CALL_BYTES + request_bytes()
+            self._waiting_bytes += held
+            self._waiting.append((size, held, start))
+        else:
+            raise Overloaded('too many writes wait for room for their results')
+
+    def give_back(self, size: int) -> None:
+        self._used -= size
+        if self._is_starting:
+            return  # a write has ended at once
+        self._is_starting = True
+        while self._waiting and self._used < RESULTS_BYTES_MAX:
+            size, held, start = self._waiting.popleft()
+            self._waiting_bytes -= held
+            self._used += size
+            start()
+        self._is_starting = False
