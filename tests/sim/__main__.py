@@ -1,7 +1,7 @@
 """Run many simulation seeds: `python -m tests.sim --seeds 1000 --start 0 --jobs 2 [--only WORLD]`.
 
-Without `--only` the seeds are divided: of ten, four go to bare Raft cores, one to nodes, three to the whole store and
-two to a whole store whose members come and go.
+Without `--only` the seeds are divided: of ten, four go to bare Raft cores, one to nodes, two to the whole store, one to
+a store with etcd's clients too, and two to a store whose members come and go.
 Prints each failing seed with its reason, and exits non-zero if there was one. A seed replays by itself:
 `python -m tests.sim --only node --start 77 --seeds 1`.
 """
@@ -19,15 +19,16 @@ from typing import Any
 
 import structlog
 
-from tests.sim.kstore import members_world, node_world, raft_world, store_world
+from tests.sim.kstore import door_world, members_world, node_world, raft_world, store_world
 
 WORLDS: dict[str, Callable[[int], Any]] = {
     'raft': raft_world.simulate,
     'node': node_world.simulate,
     'store': store_world.simulate,
+    'door': door_world.simulate,
     'members': members_world.simulate,
 }
-SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'store', 'raft')
+SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'door', 'raft')
 """Which world gets seed n, by n modulo ten."""
 REPORT_S = 10.0
 

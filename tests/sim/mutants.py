@@ -26,7 +26,7 @@ class Mutant(NamedTuple):
 
     what: str
     world: str
-    """`raft`, `node` or `store`; or `unit FILE` for a bug whose window is too short for random faults."""
+    """`raft`, `node`, `store` or `door`; or `unit FILE` for a bug whose window is too short for random faults."""
     seed: int
     """The seed that found it last. The search starts there."""
     path: str
@@ -130,6 +130,16 @@ MUTANTS = (
            '        self._hub.settle(subscription.feed.scope)\n', ''),
     Mutant('a snapshot discards the events of a resting feed', 'unit tests/kstore/test_connection.py', 0, 'kstore/mvcc/watch.py',
            '            self._send(feed)\n        served', '            feed.pending.clear()\n        served'),
+    Mutant('the door repeats a write without a session', 'door', 0, 'kstore/door/proposer.py',
+           'Command(action, arguments, session.id, sequence,', 'Command(action, arguments, 0, sequence,'),
+    Mutant('the door reads without the barrier', 'door', 0, 'kstore/door/reader.py',
+           'self._member.barrier.read(passed)', 'passed(None)'),
+    Mutant('a watcher of the door is silent about a restored snapshot', 'door', 0, 'kstore/door/watchers.py',
+           'watcher.fall_behind(served + 1)', 'pass'),
+    Mutant('a watcher of the door gets the events of a resting feed twice', 'door', 0, 'kstore/door/watchers.py',
+           '            self.hub.settle(watcher.scope)  # history has covered the pending events\n', ''),
+    Mutant("the door's progress overtakes the events of a resting feed", 'door', 0, 'kstore/door/watchers.py',
+           '        self._watchers.hub.settle(self.scope)\n', ''),
     # --- leases ---------------------------------------------------------------------------------------------------
     Mutant('a renewal needs no proof of leadership', 'store', 253, 'kstore/member/leasekeeper.py',
            '        self._barrier.read(ready)\n\n    def describe', '        ready(None)\n\n    def describe'),
