@@ -3,6 +3,7 @@
     ./scripts/chaos --seconds 120 [--seed S] [--stores 3] [--data-dir DIR]
     ./scripts/chaos --cluster            # damages all files of a whole cluster instead: see cluster.py
     ./scripts/chaos --machines 3         # pulls the cables of whole servers instead: see machines.py
+    ./scripts/chaos --kubernetes [--bin DIR]   # the real kube-apiserver is the store's client: see kubernetes.py
 
 It starts real members in a temporary directory, without root, and inflicts the faults of faults.py: kill -9,
 SIGSTOP, cut links, full disks, power cuts, flipped bits and clock jumps. Writers write values that occur only once, and
@@ -27,24 +28,20 @@ from pathlib import Path
 from kcore import log, tasks
 from kcore.env import Env
 from kstore.client import StoreClient
-from kstore.errors import NoSpace, StoreError
+from kstore.errors import StoreError
 from scripts.chaos_runs import cluster as chaos_cluster
-from scripts.chaos_runs import machines
+from scripts.chaos_runs import kubernetes, machines
 from scripts.chaos_runs.deck import NoSuchFault, summary
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.history import Witness
 from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
 from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Died
-
-END = b'/chaos-end'
+from scripts.comparison.sides import SetupError
 
 
 async def settle(cluster: Cluster, record: Record) -> list[State]:
     """Read the whole state from each member by itself."""
-    for member in cluster.members:
-        await cluster.start(member)
-    async with StoreClient(cluster.endpoints, cluster.env, deadline_s=HEAL_S) as client:
-        await put_once_there_is_room(client)
+    await cluster.recover()
     states: list[State] = []
     for member in cluster.members:
         async with cluster.client_of(member, HEAL_S) as client:
@@ -52,16 +49,6 @@ async def settle(cluster: Cluster, record: Record) -> list[State]:
             kv = (await client.get(COUNTER)).kv
             states[-1][COUNTER] = (kv.value, kv.mod_revision, kv.version) if kv else (b'0', 0, 0)
     return states
-
-
-async def put_once_there_is_room(client: StoreClient) -> None:
-    """Put a key, retrying while the disk is full: a member notices free space only when it writes. Raises NoSpace."""
-    for _ in range(int(HEAL_S / POLL_S)):
-        with contextlib.suppress(NoSpace):
-            await client.put(END, b'')
-            return
-        await asyncio.sleep(POLL_S)
-    await client.put(END, b'')
 
 
 async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
@@ -116,12 +103,14 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
 
 
 def break_store(args: argparse.Namespace, directory: Path) -> int:
-    code = 2
+    code, run = 2, kubernetes.drive if args.kubernetes else drive
     try:
-        code = int(not asyncio.run(drive(args, Env.real(args.seed), directory)))
+        code = int(not asyncio.run(run(args, Env.real(args.seed), directory)))
     except* Died as e:
         code = 1
         print(tasks.leaves(e)[0])
+    except* SetupError as e:
+        print(f'chaos: {tasks.leaves(e)[0]}', file=sys.stderr)
     except* (StoreError, TimeoutError) as e:
         print(f'chaos: the cluster did not answer: {tasks.leaves(e)[0]!r}', file=sys.stderr)
         for path in sorted(directory.glob('*.log')):
@@ -138,6 +127,8 @@ def main() -> int:
     whole = parser.add_mutually_exclusive_group()
     whole.add_argument('--machines', type=int, choices=(3, 5), help='servers in network namespaces; needs root')
     whole.add_argument('--cluster', action='store_true', help='a whole cluster on a file system of its own; needs root')
+    whole.add_argument('--kubernetes', action='store_true', help='the real kube-apiserver and its controllers write')
+    parser.add_argument('--bin', type=Path, metavar='DIR', help='where kube-apiserver is; default: the PATH')
     parser.add_argument('--only', default='', metavar='WORD', help='the faults whose name contains this')
     parser.add_argument('--writers', type=int, default=4)
     parser.add_argument('--data-dir', type=Path, help="keep the members' data and logs here (must be empty)")
@@ -147,6 +138,8 @@ def main() -> int:
         args.seconds = args.minutes * 60
     if args.machines and args.only:
         parser.error('--machines has no choice of faults')
+    if args.bin and not args.kubernetes:
+        parser.error('--bin needs --kubernetes')
     log.setup('chaos', level='error')
     with contextlib.ExitStack() as stack:
         directory = args.data_dir or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='chaos-')))

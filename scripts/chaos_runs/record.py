@@ -34,6 +34,7 @@ class Record:
     increments: int = 0
     increments_uncertain: int = 0
     started: float = 0.0
+    acks: int = 0
     last_ack: float = 0.0
     longest_gap_s: float = 0.0
     seen: list[tuple[int, bytes]] = field(default_factory=list)
@@ -44,10 +45,11 @@ class Record:
     def ack(self, now: float) -> None:
         self.longest_gap_s = max(self.longest_gap_s, now - self.last_ack)
         self.last_ack = now
+        self.acks += 1
 
     def say(self, text: str) -> None:
         passed = asyncio.get_running_loop().time() - self.started
-        print(f'{passed:7.1f}s  {len(self.acknowledged):7d} acknowledged  {text}', file=sys.stderr, flush=True)
+        print(f'{passed:7.1f}s  {self.acks:7d} acknowledged  {text}', file=sys.stderr, flush=True)
 
     def some_bytes(self, rng: random.Random) -> bytes:
         """An acknowledged key or value."""

@@ -15,7 +15,7 @@ from pathlib import Path
 from kcore import tasks
 from kcore.env import Env, Process
 from kstore.client import StoreClient
-from kstore.errors import Refused, StoreError
+from kstore.errors import NoSpace, Refused, StoreError
 from scripts.chaos_runs.links import Links
 from scripts.chaos_runs.member import Controls
 from tests.support.ports import free_ports
@@ -25,6 +25,7 @@ HEAL_S = 120.0
 """Longest wait for something that must work again."""
 LAST_WORDS_MAX = 700
 """How much of an ended member's log is reported."""
+END = b'/chaos-end'
 
 
 class Died(Exception):
@@ -137,6 +138,20 @@ class Cluster:
         if self.deaths:
             raise Died('\n'.join(self.deaths))
         return False
+
+    async def recover(self) -> int:
+        """Start all members, and return the revision of a last write. Raises StoreError.
+
+        The write is repeated while the disk is full, because a member notices free space only when it writes.
+        """
+        for member in self.members:
+            await self.start(member)
+        async with StoreClient(self.endpoints, self.env, deadline_s=HEAL_S) as client:
+            for _ in range(int(HEAL_S / POLL_S)):
+                with contextlib.suppress(NoSpace):
+                    return (await client.put(END, b'')).revision
+                await asyncio.sleep(POLL_S)
+            return (await client.put(END, b'')).revision
 
     async def renew(self, member: Member) -> None:
         """Put a learner with a new id and an empty directory in the member's place, and start it."""

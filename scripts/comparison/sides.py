@@ -125,24 +125,29 @@ def _gate_flags(gates: Gates) -> list[str]:
 
 
 def _start_real(side: Side) -> None:
-    port, certificate, key = side.serving()
-    server, clients, peers = side.program('kube-apiserver'), *(f'http://127.0.0.1:{free_port()}' for _ in range(2))
-    verifying = side.folder / 'sa.pub'  # kube-apiserver finds no public key in a PKCS #8 file
-    public = load_pem_private_key(side.token_key.read_bytes(), None).public_key()
-    verifying.write_bytes(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
+    clients, peers = (f'http://127.0.0.1:{free_port()}' for _ in range(2))
     side.start(
         'etcd', side.program('etcd'), '--data-dir', side.folder / 'etcd', '--unsafe-no-fsync',
         '--listen-client-urls', clients, '--advertise-client-urls', clients,
         '--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers, '--initial-cluster', f'default={peers}',
     )  # fmt: skip
+    start_api_server(side, clients, '--emulated-version', side.gates.release, *_gate_flags(side.gates))
+
+
+def start_api_server(side: Side, etcd_servers: str, *flags: str) -> None:
+    """Start the real kube-apiserver."""
+    port, certificate, key = side.serving()
+    verifying = side.folder / 'sa.pub'  # kube-apiserver finds no public key in a PKCS #8 file
+    public = load_pem_private_key(side.token_key.read_bytes(), None).public_key()
+    verifying.write_bytes(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
     side.start(
-        'api', server, '--etcd-servers', clients, '--secure-port', str(port),
+        'api', side.program('kube-apiserver'), '--etcd-servers', etcd_servers, '--secure-port', str(port),
         '--bind-address', '127.0.0.1', '--advertise-address', '127.0.0.1', '--endpoint-reconciler-type', 'none',
         '--tls-cert-file', certificate, '--tls-private-key-file', key, '--client-ca-file', side.authority.file,
         '--service-account-key-file', verifying, '--service-account-signing-key-file', side.token_key,
         '--service-account-issuer', ISSUER, '--service-cluster-ip-range', SERVICE_CIDR,
         '--authorization-mode', 'Node,RBAC', '--enable-admission-plugins', 'NodeRestriction', '--allow-privileged',
-        '--emulated-version', side.gates.release, *_gate_flags(side.gates),
+        *flags,
     )  # fmt: skip
 
 

@@ -6,10 +6,12 @@ import random
 import re
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
-from scripts.chaos_runs import bits
+from scripts.chaos_runs import bits, kubernetes
+from scripts.chaos_runs.churn import Change, Watch
 from scripts.chaos_runs.member import Controls
 from scripts.lab.localcluster import ROOT
 
@@ -40,6 +42,34 @@ def test_a_store_survives_power_cuts_and_flipped_bits(fault):
 @pytest.mark.parametrize('fault', ['power cut during a start', 'clock -2d'])
 def test_a_whole_cluster_keeps_its_contents_under_chaos(fault):
     assert fault in chaos('--cluster', '--seconds', '0', '--stores', '1', '--only', fault)
+
+
+CREATED, UPDATED, DELETED = TRUTH = [Change(2, 'a'), Change(3, 'b'), Change(4, 'a', deleted=True)]
+
+
+@pytest.mark.parametrize(
+    ('told', 'wrong'),
+    [
+        ({}, []),
+        ({'written': {Change(5, 'b')}}, ['lost']),
+        ({'deleted': {'b'}}, ['lost']),
+        ({'state': {'b': 2}}, ['served wrong']),
+        ({'watches': [Watch(1, 4, [CREATED, DELETED])]}, ['watch missed']),
+        ({'watches': [Watch(2, 4, TRUTH)]}, ['watch invented']),
+        ({'watches': [Watch(1, 4, [*TRUTH, DELETED])]}, ['watch out of order']),
+    ],
+)
+def test_what_the_api_server_said_is_judged_by_what_the_store_did(told, wrong):
+    sound = {'written': {CREATED, UPDATED}, 'deleted': {'a'}, 'watches': [Watch(1, 4, TRUTH)], 'state': {'b': 3}}
+    churn = SimpleNamespace(**sound | told, stale_reads=0)
+    assert [name for name, figure in kubernetes.judge(churn, TRUTH, [churn.state]).items() if figure] == wrong
+
+
+def test_an_error_of_the_store_is_accepted_only_if_etcd_gives_it_too():
+    log = (
+        'E1 rpc error: code = Unavailable desc = etcdserver: no leader\nI2 up\nE3 rpc error: code = Internal desc = bug'
+    )
+    assert kubernetes.store_errors(log) == ({'etcdserver: no leader': 1}, ['rpc error: code = Internal desc = bug'])
 
 
 def test_a_power_cut_takes_only_what_was_not_synced(tmp_path):

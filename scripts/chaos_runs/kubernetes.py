@@ -1,0 +1,155 @@
+"""`scripts/chaos --kubernetes`: the real kube-apiserver and controller manager run on a store that is being broken.
+
+They reach all members through etcd's protocol. The run fails if a write that the API server acknowledged is lost, if
+a watch of the API server misses an event, or if the API server meets an error that etcd would not cause under the same
+faults. The truth is a watch through the store's own protocol, which is compared with each member at the end.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import random
+import re
+from collections import Counter
+from pathlib import Path
+
+from kclient.api import Client
+from kclient.kubeconfig import load
+from kcore import tasks
+from kcore.env import Env
+from kstore.client import StoreClient
+from kstore.model import prefix_end
+from scripts.chaos_runs.churn import NAMESPACE, Change, Churn
+from scripts.chaos_runs.deck import summary
+from scripts.chaos_runs.faults import Torment
+from scripts.chaos_runs.record import Record
+from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster
+from scripts.comparison.sides import Side, start_api_server
+
+PREFIX = f'/registry/configmaps/{NAMESPACE}/'.encode()
+ETCD_WOULD = re.compile(
+    'context (canceled|deadline exceeded)|connection (refused|reset|error)|error reading from server|transport is clos'
+    '|broken pipe|the client connection is closing|keepalive ping failed|latest balancer error'
+    '|stream terminated by RST_STREAM with error code: CANCEL'
+    '|etcdserver: (no leader|request timed out|leader changed|server stopped|rpc not supported for learner'
+    '|corrupt cluster|mvcc: database space exceeded|mvcc: required revision has been compacted)'
+)
+"""The errors that etcd causes too when its members die, pause, are cut off, run out of space or are replaced."""
+_STORE_ERROR = re.compile(r'(?:rpc error: code = \w+ desc = |etcdserver: |PrevKv=nil|consistency check failed).*')
+
+
+def store_errors(text: str) -> tuple[Counter[str], list[str]]:
+    """The errors of the store in a log: how often each came that etcd would cause too, and the others."""
+    expected, others = Counter[str](), []
+    for error in _STORE_ERROR.findall(text):
+        if known := ETCD_WOULD.search(error):
+            expected[known[0]] += 1
+        else:
+            others.append(error)
+    return expected, others
+
+
+def judge(churn: Churn, truth: list[Change], states: list[dict[str, int]]) -> dict[str, int]:
+    """Count what is lost or wrong. `states` has the revision of each ConfigMap, for each member and the API server."""
+    happened = set(truth)
+    final = {change.name: change for change in truth}
+    live = {name: change.revision for name, change in final.items() if not change.deleted}
+    missed = invented = disordered = 0
+    for watch in churn.watches:
+        due = [change for change in truth if watch.after < change.revision <= watch.through]
+        missed += len(set(due) - set(watch.seen))
+        invented += len(set(watch.seen) - set(due))
+        disordered += set(due) == set(watch.seen) and due != watch.seen
+    return {
+        'lost': len(churn.written - happened) + sum(name in live or name not in final for name in churn.deleted),
+        'served wrong': sum(state != live for state in states),
+        'stale reads': churn.stale_reads,
+        'watch missed': missed,
+        'watch invented': invented,
+        'watch out of order': disordered,
+    }
+
+
+async def _follow(client: StoreClient, start: int, truth: list[Change]) -> None:
+    async with client.watch(PREFIX, prefix_end(PREFIX), revision=start, prev_kv=False) as stream:
+        async for batch in stream:
+            truth += [Change(e.kv.mod_revision, _name(e.kv.key), e.type == 'delete') for e in batch.events]
+
+
+def _name(key: bytes) -> str:
+    return key.removeprefix(PREFIX).decode()
+
+
+async def _start_kubernetes(side: Side, cluster: Cluster) -> None:
+    """Raises SetupError."""
+    manager = side.program('kube-controller-manager')
+    servers = ','.join(f'http://{host}:{port}' for host, port in cluster.endpoints)
+    start_api_server(side, servers, '--etcd-compaction-interval=1m')
+    await asyncio.to_thread(side.wait_until_ready)
+    side.start(
+        'manager', manager, '--kubeconfig', side.kubeconfig, '--secure-port=0', '--leader-elect=false',
+        '--root-ca-file', side.authority.file, '--service-account-private-key-file', side.token_key,
+    )  # fmt: skip
+
+
+async def _states(cluster: Cluster, churn: Churn, truth: list[Change]) -> list[dict[str, int]]:
+    """Let the store and the watches come to rest, and read the ConfigMaps from each member and the API server."""
+    await cluster.recover()
+    last = await churn.finish()
+    with contextlib.suppress(TimeoutError):  # the judge counts what is missing
+        async with asyncio.timeout(HEAL_S):
+            while not truth or min(truth[-1].revision, churn.watches[-1].through) < last:  # noqa: ASYNC110
+                await asyncio.sleep(POLL_S)
+    churn.watches[-1].through = max(churn.watches[-1].through, last)
+    states = [await churn.listed()]
+    for member in cluster.members:
+        async with cluster.client_of(member, HEAL_S) as client:
+            found = await client.range(PREFIX, prefix_end(PREFIX), keys_only=True)
+            states.append({_name(kv.key): kv.mod_revision for kv in found.kvs})
+    return states
+
+
+async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
+    """Run the faults and print the figures. Returns whether all is well. Raises SetupError."""
+    cluster = Cluster(env, directory, args.stores, ['--compact-age-s=0', *(args.flag or ())])
+    record, until, truth = Record(), asyncio.Event(), list[Change]()
+    torment = Torment(cluster, record, random.Random(args.seed), args.only)
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(cluster.close)
+        side = Side('kubernetes', directory, stack.enter_context(contextlib.ExitStack()), args.bin)
+        side.program('kube-apiserver')
+        await cluster.prepare()
+        start = await cluster.recover()
+        store = await stack.enter_async_context(StoreClient(cluster.endpoints, env, deadline_s=HEAL_S))
+        group = await stack.enter_async_context(asyncio.TaskGroup())
+        followers = [tasks.start(group, 'truth', _follow(store, start, truth))]
+        await _start_kubernetes(side, cluster)
+        client = await stack.enter_async_context(Client(load(side.kubeconfig, env), env, user_agent='chaos'))
+        churn = Churn(client, record, until)
+        await churn.prepare()
+        followers.append(tasks.start(group, 'watch', churn.watch()))
+        record.started = record.last_ack = asyncio.get_running_loop().time()
+        record.say(f'Kubernetes runs on {args.stores} members; breaking things for {args.seconds} s')
+        work = [churn.write(f'w{n}') for n in range(args.writers)]
+        work += [churn.deploy(), torment.run(lambda: store.endpoint, until)]
+        workers = [tasks.start(group, 'chaos', job) for job in work]
+        await asyncio.sleep(args.seconds)
+        until.set()
+        await asyncio.wait(workers)
+        record.say('comparing the API server and all members')
+        figures = judge(churn, truth, await _states(cluster, churn, truth))
+        await tasks.stop(*followers)
+        side.check()
+        log = ''.join(path.read_text(errors='replace') for path in sorted(side.folder.glob('*.log')))
+    expected, others = store_errors('\n'.join([log, *churn.errors]))
+    figures |= {'errors that etcd would not cause': len(others), 'died by itself': len(cluster.deaths)}
+    print(f'acknowledged {len(churn.written) + len(churn.deleted)}\nrollouts {churn.rollouts}')
+    print(f'watch events {sum(len(watch.seen) for watch in churn.watches)}, in {len(churn.watches)} watches')
+    print(*(f'{name} {figure}' for name, figure in figures.items()), summary(torment.struck), sep='\n')
+    print('errors that etcd causes too:', ', '.join(f'{kind} {n}' for kind, n in expected.most_common()) or 'none')
+    print(f'members replaced {cluster.replaced}\nlongest write unavailability {record.longest_gap_s:.2f} s')
+    for line in (*others[:10], *cluster.deaths):
+        print(line)
+    return not any(figures.values())
