@@ -42,6 +42,7 @@ NAMES = (
     'machines',
     'outage',
     'move',
+    'saved',
     'dashboard',
     'logs',
 )

@@ -70,6 +70,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         '--kubeling-pod-network', choices=('loopback', 'private'), help='Default pod network of the fixtures.'
     )
+    group.addoption('--kubeling-from', metavar='FILE', help='Start the fixtures from a file of `kctl cluster save`.')
+    group.addoption('--kubeling-trust', action='store_true', help='Let the pods of that file reach this machine.')
     group.addoption(
         '--kubeling-kubernetes', type=releases, metavar='1.NN,...', default=(),
         help='Run each test that uses a cluster fixture on these releases of Kubernetes, or on "all".',
@@ -134,9 +136,17 @@ def kubeling(_kubeling_processes: Any) -> Any:
 @pytest.fixture(scope='session')
 def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -> Iterator[Any]:
     """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
-    network = pytestconfig.getoption('kubeling_pod_network') or 'loopback'
-    with _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes) as made:
+    network = pytestconfig.getoption('kubeling_pod_network')
+    with _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes, **_file(pytestconfig)) as made:
         yield made
+
+
+def _file(config: pytest.Config) -> dict[str, Any]:
+    """The arguments that `--kubeling-from` stands for. A test may have left the directory in which pytest began."""
+    name = config.getoption('kubeling_from')
+    return (
+        {'from_file': config.invocation_params.dir / name, 'trust': config.getoption('kubeling_trust')} if name else {}
+    )
 
 
 @pytest.fixture(scope='session')
@@ -174,6 +184,8 @@ def _entered(request: pytest.FixtureRequest, runner: Any, options: dict[str, Any
         options = {'pods': pods, **options}
     if (network := request.config.getoption('kubeling_pod_network')) and 'snapshot' not in options:
         options = {'pod_network': network, **options}
+    if not options.keys() & {'from_file', 'snapshot'}:
+        options = {**_file(request.config), **options}
     with runner.portal(_testing().Cluster(**options)) as portal:
         yield portal
 
@@ -313,9 +325,11 @@ def pytest_runtest_makereport(
         if SEEDS.start:
             start = SEEDS.start.isoformat().replace('+00:00', 'Z')
             title, words = f'{title}, start {start}', [*words, f'--kubeling-start={start}']
-        for name in ('pods', 'pod-network'):
+        for name in ('pods', 'pod-network', 'from'):
             if value := item.config.getoption(f'--kubeling-{name}'):
                 words.append(f'--kubeling-{name}={value}')
+        if item.config.getoption('kubeling_trust'):
+            words.append('--kubeling-trust')
         if chosen := item.config.getoption('kubeling_kubernetes'):
             words.append(f'--kubeling-kubernetes={",".join(chosen)}')
         add = getattr(report.longrepr, 'addsection', lambda *section: report.sections.append(section))

@@ -15,8 +15,8 @@ import socket
 import sys
 import tempfile
 import traceback
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NoReturn
@@ -35,6 +35,7 @@ from kctl.local.processes import survivors
 from kctl.local.progress import Progress
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
+from knode.node.errors import os_text
 
 MARK = 'KUBELING_RUN_DIR'
 """This variable identifies the command's processes, also those whose parent has exited."""
@@ -49,6 +50,9 @@ class Throwaway:
     logs: Path | None
     """The directory that gets a copy of the components' logs at the end."""
     wish: Wish = field(default_factory=Wish)
+    source: Path | None = None
+    """The saved cluster that this one is a copy of."""
+    trust: bool = False
     _env: Env = field(default_factory=Env.real)
 
     def __enter__(self) -> Throwaway:
@@ -101,9 +105,7 @@ class Throwaway:
 
     def _serve(self, peer: socket.socket) -> None:
         try:
-            layout = cluster.shape(self._folder, self._env, port_base=TEST_PORT_BASE, **self.shape)
-            release.leave(layout, self.wish, self._env, new=True)
-            with _simulated(layout, self.wish) if self.simulated else _processes(layout, self._env) as kubeconfig:
+            with self._started() as kubeconfig:
                 peer.sendall(f'ready {kubeconfig}\n'.encode())
                 for line in peer.makefile():
                     with suppress(psutil.NoSuchProcess):
@@ -113,6 +115,29 @@ class Throwaway:
             kept = str(self.logs or 'the directory of --logs')
             text = ' '.join(str(causes(e)[0]).replace(str(self._folder / 'logs'), kept).split())
             peer.sendall(f'failed {text}\n'.encode())
+
+    @contextmanager
+    def _started(self) -> Iterator[Path]:
+        shape, wish, origin, progress = self.shape, self.wish, None, Progress(self._env, quiet=True)
+        with ExitStack() as stack:
+            try:
+                if self.source:
+                    with imports.quickly():
+                        from kctl.saved import file, start  # noqa: PLC0415
+
+                    saved = stack.enter_context(file.opened(self.source))
+                    origin = start.Origin(saved, self.trust, self._folder, durable=False)
+                    shape, wish = origin.options(shape, wish, progress)
+                layout = cluster.shape(self._folder, self._env, port_base=TEST_PORT_BASE, **shape)
+                release.leave(layout, wish, self._env, new=True)
+                kubeconfig = stack.enter_context(
+                    _simulated(layout, wish, self.source, self.trust)
+                    if self.simulated
+                    else _processes(layout, self._env, progress, origin.launched if origin else launch.launched)
+                )
+            except OSError as e:
+                raise ClusterError(f'{os_text(e)}.') from e
+            yield kubeconfig
 
     def _end_command(self) -> None:
         left = _stop([*self._command, *self._marked()], signal.SIGTERM)
@@ -143,12 +168,13 @@ class Throwaway:
 
 
 @contextmanager
-def _processes(layout: Layout, env: Env) -> Iterator[Path]:
-    progress = Progress(env, quiet=True)
+def _processes(
+    layout: Layout, env: Env, progress: Progress, launched: Callable[..., AbstractContextManager[tuple[Layout, int]]]
+) -> Iterator[Path]:
     owner, _open_until_exit = os.pipe()
     with (
         lock.exclusive(layout, env) as held,
-        launch.launched(layout, env, held, progress.say, owner=owner, movable=True) as (placed, reports),
+        launched(layout, env, held, progress.say, owner=owner, movable=True) as (placed, reports),
     ):
         asyncio.run(up.up(placed, reports, env, progress))
     if 'registry' in placed.image_sources:
@@ -159,9 +185,9 @@ def _processes(layout: Layout, env: Env) -> Iterator[Path]:
 
 
 @contextmanager
-def _simulated(layout: Layout, wish: Wish) -> Iterator[Path]:
+def _simulated(layout: Layout, wish: Wish, source: Path | None, trust: bool) -> Iterator[Path]:
     with imports.quickly():
-        from kctl.testing import Cluster  # noqa: PLC0415 — imports every component
+        from kctl.testing import Cluster, UsageError  # noqa: PLC0415 — imports every component
 
     tempfile.tempdir = str(layout.data)
     layout.log('cluster').parent.mkdir()
@@ -173,7 +199,12 @@ def _simulated(layout: Layout, wish: Wish) -> Iterator[Path]:
     if layout.is_private:
         api['service_cidr'], settings['manager'] = layout.service_range, {'cluster_cidr': layout.pod_range}
     shape: dict[str, Any] = {'nodes': layout.nodes, 'stores': layout.stores, 'kubernetes': wish.release or ''}
-    with Cluster(time='real', settings=settings, devices=layout.devices, **shape) as running:
+    shape |= {'from_file': source, 'trust': trust, 'pod_network': layout.pod_network} if source else {}
+    with ExitStack() as stack:
+        try:
+            running = stack.enter_context(Cluster(time='real', settings=settings, devices=layout.devices, **shape))
+        except UsageError as e:
+            raise ClusterError(str(e)) from e
         yield running.kubeconfig
 
 

@@ -20,6 +20,7 @@ HOMES = re.compile(
       | /layers-\w+/                                     # images are not ours: GnuTLS has keys for its self-tests
       | (^|/)(pki|truststore)[^/]*/ | \.key$ | \.keys$   # keys; kept apart from everything else
       | (^|/)[^/]*kubeconfig[^/]*$ | \.conf$             # credentials of people and components
+      | [^/]\.kubeling$                                  # a saved cluster has its Secrets, as its page says
       | (^|/)popen-gw\d+/pki\d*/ | (^|/)alice$ | /old$   # the same, as single tests name them
     """,
     re.VERBOSE,

@@ -12,7 +12,7 @@ import errno
 import fcntl
 import itertools
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
@@ -63,9 +63,28 @@ def writing(path: Path, head: Obj, passphrase: str, env: Env) -> Iterator[Writer
 
 @contextlib.contextmanager
 def drafted(path: Path, passphrase: str, env: Env) -> Iterator[BinaryIO]:
-    """A new file that gets its name once it was read back from the disk. Raises ClusterError, OSError."""
-    if os.path.lexists(path):
-        raise ClusterError(f'{path} exists, and a backup replaces no file.')
+    """A new backup, which replaces no file. Raises ClusterError, OSError."""
+
+    def require_free() -> None:
+        if os.path.lexists(path):
+            raise ClusterError(f'{path} exists, and a backup replaces no file.')
+
+    def verify(stream: BinaryIO) -> None:
+        try:
+            for _ in sealing.chunks(stream, passphrase):
+                pass
+        except sealing.Unreadable as e:
+            raise ClusterError(f'{path} was not kept: read back from the disk, it {e}.') from e
+        require_free()
+
+    require_free()
+    with new_file(path, env, verify) as stream:
+        yield stream
+
+
+@contextlib.contextmanager
+def new_file(path: Path, env: Env, verify: Callable[[BinaryIO], None]) -> Iterator[BinaryIO]:
+    """A file that gets its name once `verify` has read it back from the disk. Raises OSError."""
     _sweep(path.parent, env)
     draft = path.with_name(DRAFT + env.new_uid())
     try:
@@ -75,15 +94,10 @@ def drafted(path: Path, passphrase: str, env: Env) -> Iterator[BinaryIO]:
             os.fsync(fd := stream.fileno())
             os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
             stream.seek(0)
-            for _ in sealing.chunks(stream, passphrase):
-                pass
+            verify(stream)
             if not draft.exists():  # with a `dir_fd`, Python calls linkat(2), which can follow this link
                 os.link(f'/proc/self/fd/{fd}', draft, src_dir_fd=fd)
-            if os.path.lexists(path):
-                raise ClusterError(f'{path} exists, and a backup replaces no file.')
             env.disk.rename(draft, path)
-    except sealing.Unreadable as e:
-        raise ClusterError(f'{path} was not kept: read back from the disk, it {e}.') from e
     except OSError as e:
         raise OSError(e.errno, e.strerror, e.filename or str(path)) from e
     finally:

@@ -63,7 +63,7 @@ class Fleet:
         for name, node in self._nodes.items():
             stores.setdefault(store_of_node(node), []).append(name)
         self.volumes: dict[str, Volume] = {}
-        for local in filter(_has_data, self._list(LOCALVOLUMES)):
+        for local in filter(has_data, self._list(LOCALVOLUMES)):
             name, spec = name_of(local), local['spec']
             self.volumes[name] = Volume(
                 name=name, owner=claim_key(persistent.get(name, {})) or spec.get('owner', ''), store=spec['store'],
@@ -96,7 +96,7 @@ class Fleet:
     def is_deleted(self, volume: Volume) -> bool:
         """Whether the volume is known to have been deleted since it was listed."""
         try:
-            return not _has_data(self._http.get(LOCALVOLUMES.path(name=volume.name)))
+            return not has_data(self._http.get(LOCALVOLUMES.path(name=volume.name)))
         except (Refused, Unreachable) as e:
             return isinstance(e, Refused) and e.code == 404
 
@@ -134,7 +134,8 @@ class Fleet:
         return {'error': f'node {node}: {outcome["error"]}'} if 'error' in outcome else outcome
 
 
-def _has_data(local: Obj) -> bool:
+def has_data(local: Obj) -> bool:
+    """Whether a LocalVolume has a directory that is to be kept."""
     spec = local['spec']
     unmade = spec.get('new') and status_of(local).get('phase') != 'Ready'
     return not (unmade or spec.get('deleted') or spec.get('recycle') or spec['store'] == SIMULATED)

@@ -92,7 +92,8 @@ def of(layout: Layout, env: Env) -> dict[str, psutil.Process]:
             found[name] = process
     mine = claim_of(layout).cluster
     for one in everywhere(env):
-        if one.data == layout.data or (one.claim.cluster == mine and one.deleted):
+        is_reserving = one.process.pid == os.getpid()  # as `up --from` does before it starts the supervisor
+        if not is_reserving and (one.data == layout.data or (one.claim.cluster == mine and one.deleted)):
             found.setdefault(one.name, one.process)
     return found
 

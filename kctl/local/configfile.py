@@ -26,7 +26,7 @@ from kctl.local.components import ENTRIES, Component
 from kctl.local.layout import CONFIG_FILE, PRIVATE, ClusterError, Role
 
 SECTIONS: tuple[Role, ...] = ('store', 'api', 'manager', 'node')
-COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'recover', 'user-ids'})
+COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'recover', 'trust', 'user-ids'})
 PASSED_ON = frozenset({'volume-dir'})
 """Settings whose variable `kctl` turns into a flag."""
 USER_KEYS = (
@@ -68,6 +68,8 @@ def user_defaults(ctx: click.Context, given: Mapping[str, Any], env: Env) -> dic
     if unknown := content.keys() - {*USER_KEYS}:
         raise ClusterError(f'{file}: unknown key {min(map(str, unknown))}; it may have {", ".join(USER_KEYS)}.')
     found = {name: value for name, value in _parameters(ctx, file, content).items() if given[name] is None}
+    if given.get('source'):  # the saved cluster has the others
+        return {name: value for name, value in found.items() if name in ('registry_mirrors', 'insecure_registries')}
     if {**given, **found}['pod_network'] != PRIVATE:
         return {name: value for name, value in found.items() if name not in ('pod_range', 'service_range')}
     return found

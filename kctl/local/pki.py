@@ -197,6 +197,21 @@ class Authority:
             builder = builder.add_extension(alternative_names(leaf.serves), critical=False)
         return _pem(builder.sign(self._key, hashes.SHA256())) + self._bridge, key_pem(key)
 
+    def sign_again(self, serving: x509.Certificate) -> bytes:
+        """Another authority's serving certificate as one of ours, with its key and names. Raises ValueError."""
+        builder = (
+            x509.CertificateBuilder(
+                self._certificate.subject, serving.subject, serving.public_key(), x509.random_serial_number(),
+                serving.not_valid_before_utc.replace(tzinfo=None), serving.not_valid_after_utc.replace(tzinfo=None),
+            )
+            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+            .add_extension(x509.ExtendedKeyUsage([SERVER]), critical=False)
+            .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False)
+        )  # fmt: skip
+        for names in (e for e in serving.extensions if isinstance(e.value, x509.SubjectAlternativeName)):
+            builder = builder.add_extension(names.value, critical=names.critical)
+        return _pem(builder.sign(self._key, hashes.SHA256()))
+
     def sign(self, data: bytes) -> bytes:
         return self._key.sign(data, ec.ECDSA(hashes.SHA256()))
 

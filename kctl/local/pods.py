@@ -50,11 +50,7 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
     """Terminate the pods of these nodes concurrently, and return how many ran. The agents must have stopped."""
     nodes = list(nodes)
     pods = [pod for node in nodes for pod in _pods(data / node, env)]
-    shims: dict[psutil.Process, Pod] = {}
-    for pod in pods:
-        with contextlib.suppress(psutil.Error):
-            if host.start_ticks(pod.state['pid']) == pod.state['start_ticks'] != 0:
-                shims[psutil.Process(pod.state['pid'])] = pod
+    shims = _shims(pods)
 
     async def close_all() -> float:
         return max(await asyncio.gather(*(_close(pod, shim, env) for shim, pod in shims.items())), default=0.0)
@@ -65,6 +61,20 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
         memory_volumes.discard(data / node)
         cgroups.discard(env, data / node)
     return len(shims)
+
+
+def running(data: Path, nodes: Iterable[str], env: Env) -> dict[psutil.Process, Pod]:
+    """The pods of these nodes that run, by their shims."""
+    return _shims(pod for node in nodes for pod in _pods(data / node, env))
+
+
+def _shims(pods: Iterable[Pod]) -> dict[psutil.Process, Pod]:
+    shims = {}
+    for pod in pods:
+        with contextlib.suppress(psutil.Error):
+            if host.start_ticks(pod.state['pid']) == pod.state['start_ticks'] != 0:
+                shims[psutil.Process(pod.state['pid'])] = pod
+    return shims
 
 
 def kill_pods(node: Path, env: Env) -> None:

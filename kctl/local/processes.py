@@ -86,9 +86,14 @@ def in_a_fork(work: Callable[[], T]) -> T:
         finally:
             os._exit(0)
     os.close(writing)
-    with os.fdopen(reading, 'rb') as pipe:
-        answer = pipe.read()
-    os.waitpid(child, 0)
+    try:
+        with os.fdopen(reading, 'rb') as pipe:
+            answer = pipe.read()
+    except BaseException:  # the caller may remove what the child still writes
+        os.kill(child, signal.SIGTERM)
+        raise
+    finally:
+        os.waitpid(child, 0)
     if not answer:
         raise ClusterError('a process of this command was killed; run the command again.')
     result, error = pickle.loads(answer)  # noqa: S301 — from our own fork

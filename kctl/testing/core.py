@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import gc
 import itertools
+import os
 import threading
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Self, cast
 from weakref import WeakSet
 
@@ -52,15 +54,17 @@ class Cluster(Access):
     """`async with Cluster() as cluster`, or `with Cluster() as cluster` and no `await` in synchronous code."""
 
     def __init__(
-        self, *, nodes: int = 2, stores: int = 1, time: Literal['virtual', 'real'] | None = None,
+        self, *, nodes: int | None = None, stores: int = 1, time: Literal['virtual', 'real'] | None = None,
         pods: Literal['simulated', 'process'] = 'simulated', seed: int | None = None,
         controllers: Sequence[str] = ('*',), start: datetime | None = None, skip_idle: bool = True,
         settings: Mapping[str, Mapping[str, Any]] | None = None, snapshot: Snapshot | None = None,
         patch_time: bool = False, allow_unmatched: Sequence[str] = (),
-        pod_network: Literal['loopback', 'private'] = 'loopback', kubernetes: str = '',
-        devices: str | Sequence[str | Mapping[str, Any]] = (),
+        pod_network: Literal['loopback', 'private'] | None = None, kubernetes: str = '',
+        devices: str | Sequence[str | Mapping[str, Any]] = (), from_file: str | os.PathLike[str] | None = None,
+        trust: bool = False,
     ) -> None:  # fmt: skip
         """
+        nodes:      2 by default.
         time:       virtual by default, but real with process pods or under `asyncio.run`.
         start:      the wall time at the start; 2026-01-01 in virtual time, or the present with `patch_time`.
         skip_idle:  pause heartbeats and other routine work while nothing changes in virtual time.
@@ -71,11 +75,17 @@ class Cluster(Access):
         pod_network:  `private` gives pods and Services private addresses, and each node of process pods a network.
         kubernetes: the release to serve, such as `'1.35'`; by default the newest. With a snapshot it is an upgrade.
         devices:    the devices of each node for ResourceClaims, such as `'gpu=2'`.
+        from_file:  start from a file of `kctl cluster save`. Its nodes, network, devices and release are the defaults.
+        trust:      as `kctl cluster up --trust`.
         """
         shape = Shape(
-            nodes, stores, time, pods, controllers, start, skip_idle, settings or {}, patch_time, pod_network,
-            kubernetes, devices,
+            2 if nodes is None else nodes, stores, time, pods, controllers, start, skip_idle, settings or {},
+            patch_time, pod_network or 'loopback', kubernetes, devices,
         )  # fmt: skip
+        if from_file is not None:
+            from kctl.testing.saved import shaped  # noqa: PLC0415 — most tests have no file
+
+            shape = shaped(shape, Path(from_file), trust=trust, nodes=nodes, pod_network=pod_network)
         if snapshot is not None and shape != Shape(kubernetes=kubernetes):
             raise UsageError('a snapshot brings its own options; it takes only seed, allow_unmatched and kubernetes')
         self._shape, self._origin = snapshot.shape.moved_to(kubernetes) if snapshot else shape, snapshot
@@ -166,7 +176,10 @@ class Cluster(Access):
             )
         time = shape.time or ('virtual' if virtual else 'real')
         present = SEEDS.present() if shape.patch_time and time == 'virtual' and not shape.start else None
-        return replace(shape, time=time, start=shape.start or present)
+        saved = (
+            shape.from_file.time.replace(microsecond=0) + 2 * BOOT if shape.from_file and time == 'virtual' else None
+        )
+        return replace(shape, time=time, start=shape.start or present or saved)
 
     def _take_loop(self, cleanup: AsyncExitStack) -> None:
         if isinstance(loop := asyncio.get_running_loop(), LiveLoop):
@@ -249,7 +262,7 @@ def _template(shape: Shape) -> Snapshot:
         cluster._boots = cluster._is_template = True
         async with cluster:
             await asyncio.sleep(1)  # for events to be sent
-            return replace(cluster.snapshot(), time=start)
+            return replace(cluster.snapshot(), time=max(start, cluster.clock.now()))  # a file's pods may take longer
 
     with _building:
         if (key := repr(shape)) not in _templates:

@@ -22,6 +22,10 @@ from knode.images.layers.scratch import temporary_directory
 
 WORD_S = 120.0
 """Longest time for one command."""
+_USUAL: Mapping[str, object] = {
+    'nodes': 1, 'pod-network': LOOPBACK, 'kubernetes-version': DEFAULT.release, 'feature-gates': '',
+    'runtime-config': '',
+}  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +57,15 @@ class LocalCluster:
 
 @contextlib.contextmanager
 def local_cluster(
-    *, nodes: int = 1, stores: int = 1, pod_network: str = LOOPBACK, flags: Sequence[str] = (), kubernetes: str = ''
-) -> Iterator[LocalCluster]:
+    *, nodes: int | None = None, stores: int = 1, pod_network: str | None = None, flags: Sequence[str] = (),
+    kubernetes: str = '', from_file: str | os.PathLike[str] | None = None, trust: bool = False,
+) -> Iterator[LocalCluster]:  # fmt: skip
     """Start a cluster, and delete it at the end of the block.
 
+    nodes:       1 by default.
     pod_network: as the option of `kctl cluster up`. The user's own default does not apply to tests.
     kubernetes:  the release to serve; by default the newest.
+    from_file:   a file of `kctl cluster save`, whose settings are then the defaults. trust: as `--trust`.
     flags:       further ones of `kctl cluster up`.
 
     Raises CommandFailed.
@@ -66,10 +73,12 @@ def local_cluster(
     folder = temporary_directory()
     made = LocalCluster(folder / 'cluster')
     where = ('--data-dir', str(made.data))
-    shape = (f'--nodes={nodes}', f'--stores={stores}', f'--pod-network={pod_network}', '--with-parent')
-    release = (f'--kubernetes-version={kubernetes or DEFAULT.release}', '--feature-gates=', '--runtime-config=')
+    given = {'nodes': nodes, 'stores': stores, 'pod-network': pod_network, 'kubernetes-version': kubernetes or None}
+    usual = {'from': os.fspath(from_file)} if from_file is not None else _USUAL
+    options = {**usual, **{name: value for name, value in given.items() if value is not None}}
+    shape = (*(f'--{name}={value}' for name, value in options.items()), '--with-parent', *['--trust'] * trust)
     try:
-        made.kctl('cluster', 'up', *where, *shape, *release, *flags)
+        made.kctl('cluster', 'up', *where, *shape, *flags)
         yield made
         made.kctl('cluster', 'delete', '--yes', *where)
     finally:

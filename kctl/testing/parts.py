@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from kapi.storage.cache import Cache
 from kapi.storage.memory import MemoryStorage
 from kcore.env import Env
-from kcore.meta.objects import condition_is
+from kcore.meta.objects import condition_is, is_pod_finished, is_pod_ready
 from kcore.sim.live import LiveLoop
 from kctl.testing.control import Api, Manager
 from kctl.testing.errors import ClusterFailed
@@ -27,6 +27,7 @@ from knode.runtime.scripts import Program
 
 M = TypeVar('M', bound=Machine)
 START_S = 120.0
+SAVED_PODS_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,8 @@ class Parts:
         cache = saved.cache if saved and saved.shape.kubernetes == shape.kubernetes else None  # an upgrade reads anew
         self.api = Api(world, self.stores['store-1'], cache)
         self.manager = Manager(world)
+        self._saved_pods: set[str] = set()
+        """The keys of the pods that were Ready in the cluster's file."""
         kind = ProcessNode if shape.pods == 'process' else SimulatedNode
         self.nodes: Machines[Node] = Machines(
             (name, kind(world, name, saved.nodes[name] if saved else SavedNode())) for name in shape.node_names
@@ -67,17 +70,34 @@ class Parts:
 
     async def start(self) -> None:
         """Start the components. A copy returns as soon as its API answers; the rest catches up before time passes."""
-        for stage in (self.stores.values(), (self.api,)):
-            for machine in stage:
-                machine.boot()
-            for machine in stage:
-                await self._await(machine.ready.wait(), machine.name)
+        await self._boot(*self.stores.values())
+        if self._world.shape.from_file and not self._is_copy:
+            await self._await(self._fill(), 'the saved cluster')
+        await self._boot(self.api)
         self.api.may_work.set()
         for other in (self.manager, *self.nodes.values()):
             other.boot()
         if not self._is_copy:
             await self._await(self._world.clock.poll(self._is_usable), 'the cluster')
+            if self._saved_pods:
+                with self._world.clock.forced():  # a pod that stays unready is for the test to find
+                    await self._world.clock.wait(self._world.clock.poll(self._has_saved_pods), SAVED_PODS_S)
             await self.catch_up()
+
+    async def _boot(self, *stage: Machine) -> None:
+        for machine in stage:
+            machine.boot()
+        for machine in stage:
+            await self._await(machine.ready.wait(), machine.name)
+
+    async def _fill(self) -> None:
+        from kctl.testing import saved  # noqa: PLC0415 — most tests have no file
+
+        self._saved_pods = await saved.load(self._world, self.stores['store-1'].connect(self.api.env), self.api.env)
+
+    def _has_saved_pods(self) -> bool:
+        entries = filter(None, (self.api.server.cache.peek(f'/registry/pods/{key}') for key in self._saved_pods))
+        return all(is_pod_ready(entry.obj) or is_pod_finished(entry.obj) for entry in entries)
 
     async def heal(self) -> None:
         for machine in (*self.stores.values(), self.manager, *self.nodes.values()):

@@ -5,11 +5,22 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from pathlib import Path
 from typing import Any, Literal
 
 from kcore.features.choice import Choice, Wish
 from kctl.local.layout import NODES_MAX, STORES_MAX
 from kctl.testing.errors import UsageError, as_usage
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A file of `kctl cluster save`."""
+
+    path: Path
+    trust: bool
+    time: datetime
+    """When it was written. This also tells it from a later file of the same name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +37,7 @@ class Shape:
     pod_network: Literal['loopback', 'private'] = 'loopback'
     kubernetes: str = ''
     devices: str | Sequence[str | Mapping[str, Any]] = ()
+    from_file: Source | None = None
 
     def __post_init__(self) -> None:
         problems = {

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -29,12 +29,16 @@ from kctl.verbs.lib.clusters import (
     SHOWN_DATA_DIR,
     Verbs,
     configurable,
+    from_options,
     loaded,
     one_line_errors,
     programs_option,
     require_outside,
 )
 from kctl.verbs.lib.machines import operations_in
+
+if TYPE_CHECKING:
+    from kctl.saved.start import Origin
 
 
 @click.group('cluster', cls=Verbs)
@@ -82,12 +86,40 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
 
 @command.command()
 @PLAIN_DATA_DIR
+@from_options
 @START_OPTIONS
 @one_line_errors
 @configurable
-def up(data_dir: Path, **options: Any) -> None:
+def up(data_dir: Path, source: Path | None, *, trust: bool, **options: Any) -> None:
     """Start the cluster and wait until it serves; does nothing when it already runs."""
-    _start(data_dir, restart=False, **options)
+    if source is None:
+        if trust:
+            raise click.UsageError('--trust needs --from.')
+        return _start(data_dir, restart=False, **options)
+    with imports.quickly():
+        from kctl.saved import file, start  # noqa: PLC0415
+
+    with file.opened(source) as saved:
+        return _start(data_dir, restart=False, origin=start.Origin(saved, trust, data_dir.resolve()), **options)
+
+
+@command.command()
+@click.argument('file', type=NOT_EMPTY)
+@DATA_DIR
+@one_line_errors
+def save(file: str, data_dir: Path) -> None:
+    """Write the objects, volumes and images to FILE, from which `up --from` starts copies of the cluster.
+
+    The cluster may be running. Its pods with volumes are paused while these are read.
+    """
+    with imports.quickly():
+        from kctl.local import configfile  # noqa: PLC0415
+        from kctl.local.progress import Progress  # noqa: PLC0415
+        from kctl.saved.save import save as write  # noqa: PLC0415
+
+    layout = loaded(data_dir, env := Env.real())
+    configfile.export(layout.data, env)  # it may name the directory of volumes
+    print(*write(layout, Path(file), env, Progress(env).say), sep='\n')
 
 
 def _restartable(start: Callable[..., None]) -> Callable[..., None]:
@@ -122,8 +154,9 @@ def restart(data_dir: Path, **options: Any) -> None:
 
 
 def _start(
-    data_dir: Path, *, restart: bool, example: str | None, with_parent: bool, merge_kubeconfig: bool, **wishes: Any
-) -> None:
+    data_dir: Path, *, restart: bool, example: str | None, with_parent: bool, merge_kubeconfig: bool,
+    origin: Origin | None = None, **wishes: Any,
+) -> None:  # fmt: skip
     with imports.quickly():
         from kcore import linux  # noqa: PLC0415
         from kctl.local import cluster, clusters, down, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
@@ -136,6 +169,8 @@ def _start(
     if user_ids := wishes.pop('user_ids'):
         cluster.ask_for_user_ids(user_ids)
     wish = release.take_wish(wishes)
+    if origin:
+        wishes, wish = origin.options(wishes, wish, progress)
     layout = cluster.shape(data_dir.resolve(), env, **wishes)
     release.checked(layout, wish, env, new=Layout.load(layout.data, env) is None)
     if restart:  # only now, so that a wrong option leaves the cluster running
@@ -151,7 +186,8 @@ def _start(
             cluster.check_storage(layout, env, new=new)
             release.leave(layout, wish, env, new=new)
             movable = new and wishes['port_base'] is None
-            with launch.launched(layout, env, held, progress.say, owner=owner, movable=movable) as (layout, reports):
+            launched = origin.launched if origin else launch.launched
+            with launched(layout, env, held, progress.say, owner=owner, movable=movable) as (layout, reports):
                 asyncio.run(starting.up(layout, reports, env, progress))
             if new and layout.nodes and wishes['pod_network'] is None:
                 progress.say(hints.FOR_CHARTS)

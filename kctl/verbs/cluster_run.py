@@ -15,7 +15,7 @@ from kctl.local.images import image_options, registry_options
 from kctl.local.layout import ClusterError
 from kctl.local.network import network_options
 from kctl.local.release import release_options, take_wish
-from kctl.verbs.lib.clusters import COMPONENT_PODS, DEVICES
+from kctl.verbs.lib.clusters import COMPONENT_PODS, DEVICES, from_options
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -30,6 +30,7 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
     show_default=True, help='Simulated pods become ready without an image or a process.',
 )  # fmt: skip
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
+@from_options
 @release_options
 @network_options
 @image_options
@@ -49,6 +50,8 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
         fail(NO_CLUSTER, '--component-pods needs --pods process.')
     if pods == 'simulated' and (shape['registry'] or shape['registry_port']):
         fail(NO_CLUSTER, '--registry needs --pods process.')
+    if shape['trust'] and not shape['source']:
+        fail(NO_CLUSTER, '--trust needs --from.')
     if shutil.which(command[0], os.F_OK) is None:
         fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():
@@ -58,11 +61,15 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
 
     foreground.exit_on_signals()
     try:
-        shape |= configfile.user_defaults(click.get_current_context(), shape, Env.real())
+        ctx = click.get_current_context()
+        shape |= configfile.user_defaults(ctx, shape, Env.real())
+        source, trust = shape.pop('source'), shape.pop('trust')
+        if source and ctx.get_parameter_source('nodes') is click.core.ParameterSource.DEFAULT:
+            shape['nodes'] = None
         if logs:
             logs.mkdir(parents=True, exist_ok=True)
         wish = take_wish(shape)
-        with throwaway.Throwaway(pods == 'simulated', shape, logs, wish) as cluster:
+        with throwaway.Throwaway(pods == 'simulated', shape, logs, wish, source, trust) as cluster:
             environment = cluster.wait_until_ready()
             try:
                 return foreground.run(command, environment, cluster.adopt)

@@ -180,7 +180,7 @@ class Agent:
             emit('Warning', reason, text)
 
         self._warn = warn
-        pool = AddressPool(IPv4Network(config.cluster_cidr) if config.pod_network == 'private' else None)
+        self._pool = pool = AddressPool(IPv4Network(config.cluster_cidr) if config.pod_network == 'private' else None)
         networks = _pod_networks(config, env, client, pool)
         platform = platform or _this_machine(config, env, networks)
         self._drivers, self._images = drivers, images = platform.drivers, platform.images
@@ -318,7 +318,7 @@ class Agent:
             'node status': partial(self._under_true_gates, self._keeper.run_status),
             'node lease': self._keeper.run_lease,
             'watch services': self._objects.service_informer.run,
-            'watch pods': partial(self._under_true_gates, self._pods.run),
+            'watch pods': partial(self._under_true_gates, self._watch_pods),
             'watch mounted objects': self._objects.watches.run,
             'statuses': self._statuses.run,
             'events': self._events.run,
@@ -356,6 +356,12 @@ class Agent:
             )
             tasks['static pods'] = source.run
         return tasks
+
+    async def _watch_pods(self) -> None:
+        """After a restore, pods are bound to a node that remembers no podCIDR. So it reads its Node first."""
+        if not self._pool.cidr:
+            await self._keeper.informer.synced()
+        await self._pods.run()
 
     async def _under_true_gates(self, run: Callable[[], Awaitable[object]]) -> None:
         """Start a task once the first watch has told the cluster's gates."""

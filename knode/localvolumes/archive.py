@@ -1,4 +1,4 @@
-"""A directory tree as a stream of bytes, for backups. It keeps what `trees.copy` keeps.
+"""A directory tree as a stream of bytes, for backups and saved clusters. It keeps what `trees.copy` keeps.
 
 An entry is a 4-byte length and a JSON object. A file's entry is followed by its extents, each an offset, a length and
 the bytes, and by an empty one. A directory comes after its content, so the root's entry ends the stream.
@@ -11,10 +11,11 @@ import base64
 import contextlib
 import errno
 import json
+import math
 import os
 import stat
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, BinaryIO
 
 from knode.localvolumes import trees
@@ -22,11 +23,19 @@ from knode.localvolumes import trees
 LENGTH, EXTENT = struct.Struct('>I'), struct.Struct('>QI')
 EXTENT_BYTES_MAX, ENTRY_BYTES_MAX = 1 << 20, 16 << 20
 DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+BLOCK_BYTES = 4096
 
 
-def pack(root: str, out: BinaryIO) -> None:
-    """Write a tree to the stream. A file that changes meanwhile keeps the size it had when found. Raises OSError."""
+def pack(
+    root: str, out: BinaryIO, attributes_of: Callable[[trees.Entry], trees.Attributes] = trees.attributes_of, *,
+    whiteouts: bool = False,
+) -> int:  # fmt: skip
+    """Write a tree to the stream, and return the `room` that `unpack` needs. Raises OSError.
+
+    A file that changes meanwhile keeps the size it had when found. whiteouts: keep overlayfs's marks of deleted files.
+    """
     linked: dict[tuple[int, int], str] = {}
+    room = 0
     for entry in trees.walk(root):
         s, path = entry.stat, entry.path
         head: dict[str, Any] = {'path': path}
@@ -37,40 +46,70 @@ def pack(root: str, out: BinaryIO) -> None:
                 head['size'] = s.st_size
         elif stat.S_ISLNK(s.st_mode):
             head['target'] = os.readlink('', dir_fd=entry.fd)
-        elif not (entry.is_directory or stat.S_ISFIFO(s.st_mode)):
+        elif not (entry.is_directory or stat.S_ISFIFO(s.st_mode) or (whiteouts and _is_whiteout(s))):
             continue
-        *numbers, extended = trees.attributes_of(entry)
+        *numbers, extended = attributes_of(entry)
         head['attributes'] = [*numbers, {name: base64.b64encode(value).decode() for name, value in extended.items()}]
         text = json.dumps(head).encode()
         out.write(LENGTH.pack(len(text)) + text)
+        room += len(text) + BLOCK_BYTES * (1 + entry.is_directory)
         if 'size' in head:
             with trees.opened(entry.pinned) as fd:
                 for at, count in trees.extents(fd, s.st_size, EXTENT_BYTES_MAX):
                     if data := os.pread(fd, count, at):
                         out.write(EXTENT.pack(at, len(data)) + data)
+                        room += _blocks(at, len(data))
             out.write(EXTENT.pack(0, 0))
+    return room
 
 
-def unpack(source: BinaryIO, root: str) -> int:
+def _is_whiteout(found: os.stat_result) -> bool:
+    return stat.S_ISCHR(found.st_mode) and not found.st_rdev
+
+
+def _blocks(at: int, length: int) -> int:
+    """The bytes of the blocks that an extent touches."""
+    return -(-(at % BLOCK_BYTES + length) // BLOCK_BYTES) * BLOCK_BYTES
+
+
+class _Room:
+    def __init__(self, size: float) -> None:
+        self._left = size
+
+    def take(self, size: int) -> None:
+        self._left -= size
+        if self._left < 0:
+            raise ValueError('it is larger than was announced')
+
+
+def unpack(
+    source: BinaryIO, root: str, set_attributes: Callable[[str, trees.Attributes], bool] = trees.set_attributes, *,
+    whiteouts: bool = False, room: float = math.inf,
+) -> int:  # fmt: skip
     """Create the tree `root`. Returns how many files could not get their owner. Raises OSError.
 
     Nothing outside is touched, whatever the stream says: no link is followed, and no name is used twice.
+    room: the most bytes that it may take, with a block for each entry and directory.
     """
     os.mkdir(root, 0o700)
-    disowned, path = 0, ''
+    disowned, path, left = 0, '', _Room(room)
     try:
         while path != '.':
             (length,) = LENGTH.unpack(_read(source, LENGTH.size))
+            left.take(length + BLOCK_BYTES)
             head = json.loads(_read(source, length, ENTRY_BYTES_MAX))
             *numbers, extended = head['attributes']
             attributes = trees.Attributes._make([*numbers, {k: base64.b64decode(v) for k, v in extended.items()}])
-            with _place(root, path := head['path'], directory=stat.S_ISDIR(attributes.mode)) as new:
+            with _place(root, path := head['path'], left, directory=stat.S_ISDIR(attributes.mode)) as new:
                 if 'same' in head:
-                    with _place(root, head['same'], directory=False) as first:
+                    with _place(root, head['same'], left, directory=False) as first:
                         os.link(first, new, follow_symlinks=False)
                 else:
-                    _create(new, attributes.mode, head, source)
-                    disowned += not trees.set_attributes(new, attributes)
+                    if whiteouts and stat.S_ISCHR(attributes.mode):
+                        os.mknod(new, stat.S_IFCHR)
+                    else:
+                        _create(new, attributes.mode, head, source, left)
+                    disowned += not set_attributes(new, attributes)
         if source.read(1):
             raise ValueError('something follows its end')
     except (ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError) as e:
@@ -80,11 +119,12 @@ def unpack(source: BinaryIO, root: str) -> int:
     return disowned
 
 
-def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO) -> None:
+def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO, left: _Room) -> None:
     if stat.S_ISREG(mode):
         with trees.opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as fd:
             while (extent := EXTENT.unpack(_read(source, EXTENT.size)))[1]:
                 at, data = extent[0], memoryview(_read(source, extent[1]))
+                left.take(_blocks(*extent))
                 while data:  # a short write is followed by the error that explains it
                     written = os.pwrite(fd, data, at)
                     at, data = at + written, data[written:]
@@ -98,7 +138,7 @@ def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO) -> None
 
 
 @contextlib.contextmanager
-def _place(root: str, path: str, *, directory: bool) -> Iterator[str]:
+def _place(root: str, path: str, left: _Room, *, directory: bool) -> Iterator[str]:
     """A short name for a path of the archive. Creates its directories, and passes through nothing else."""
     top, *names = path.split('/')
     if top != '.' or {'', '.', '..'} & {*names} or len(names) > trees.DEPTH_MAX or not (names or directory):
@@ -109,6 +149,7 @@ def _place(root: str, path: str, *, directory: bool) -> Iterator[str]:
         for name in names:
             with contextlib.suppress(FileExistsError):
                 os.mkdir(name, 0o700, dir_fd=fd)
+                left.take(BLOCK_BYTES)
             above, fd = fd, os.open(name, DIRECTORY, dir_fd=fd)
             os.close(above)
         yield f'/proc/self/fd/{fd}/{last}'

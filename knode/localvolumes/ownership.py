@@ -34,7 +34,7 @@ async def settle(config: NodeConfig, env: Env) -> None:
     store, node, layers = config.volume_store, config.data_dir.absolute(), config.layer_store
     # Earlier releases left no record, but the layers of each kind in a directory of its own.
     unrecorded = next((kind for kind in KINDS if (layers / f'layers-{kind}').is_dir()), best)
-    wanted = stored = _recorded(store) or unrecorded
+    wanted = stored = recorded(store) or unrecorded
     if config.user_ids not in {'keep', stored}:
         if Ids(config.user_ids) is Ids.RANGE and best is Ids.SINGLE:
             log.warning('user ids not changed: this user has no range')
@@ -44,13 +44,14 @@ async def settle(config: NodeConfig, env: Env) -> None:
             wanted = Ids(config.user_ids)
     if not await _convert(store, [store], stored, wanted):
         wanted = stored
-    await _convert(node, [node / 'pods', node / 'root'], _recorded(node) or unrecorded, wanted)
+    await _convert(node, [node / 'pods', node / 'root'], recorded(node) or unrecorded, wanted)
     if (stored, wanted, best) == (Ids.RANGE, Ids.SINGLE, Ids.RANGE):  # later, nothing might be able to remove them
         await perform(('discard', str(layers / f'layers-{Ids.RANGE}')))
     userns.keep(wanted)
 
 
-def _recorded(directory: Path) -> Ids | None:
+def recorded(directory: Path) -> Ids | None:
+    """The kind of ids with which a volume store or a node's directory was written, if an ordinary user wrote it."""
     record = directory / RECORD
     return Ids(text) if record.is_symlink() and (text := os.readlink(record)) in KINDS else None
 
@@ -74,7 +75,7 @@ async def _convert(directory: Path, trees: Sequence[Path], old: Ids, new: Ids) -
         if errors := [result['error'] for result in results if 'error' in result]:
             log.warning('user ids not changed', err=errors[0])
             return False
-    if _recorded(directory) is not new:
+    if recorded(directory) is not new:
         _record(directory, new)
     return True
 

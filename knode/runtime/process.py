@@ -39,7 +39,7 @@ from knode.runtime.driver import (
 )
 from knode.runtime.limiter import Limiter
 from knode.runtime.networked import Networked
-from knode.runtime.shim.contract import SOCKET_FILE
+from knode.runtime.shim.contract import SOCKET_FILE, UNOWNED, UNOWNED_FOR_ROOT
 from knode.runtime.shim.state import STATE_FILE, State, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote
@@ -223,9 +223,9 @@ class ProcessDriver:
     def _identity(self, spec: ContainerSpec) -> dict[str, Any]:
         """Make a program of the machine run as the agent's user, even if that is uid 0 in the node's user namespace."""
         if self._zygote.ids in {None, Ids.ROOT}:
-            return {}
+            return {'adopts': UNOWNED_FOR_ROOT} if spec.root else {}
         if spec.root:
-            return {'one_id': self._zygote.ids is Ids.SINGLE, 'adopts': self._zygote.ids is Ids.RANGE}
+            return {'one_id': True} if self._zygote.ids is Ids.SINGLE else {'one_id': False, 'adopts': UNOWNED}
         uid, gid = os.geteuid() if spec.uid is None else spec.uid, os.getegid() if spec.gid is None else spec.gid
         return {'one_id': True, 'uid': uid, 'gid': gid}
 

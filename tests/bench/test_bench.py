@@ -56,6 +56,11 @@ def test_the_image_benchmark_pulls_and_starts_a_container():
     assert {'pull and unpack', 'start, plain process', 'start, image container'} <= measured
 
 
+@pytest.mark.needs('busybox', 'gosu', 'postgres', 'userns')
+def test_the_benchmark_of_a_saved_cluster_queries_the_database_of_a_copy():
+    assert 'query_s' in {figure['metric'] for figure in bench('saved') if figure['value']}
+
+
 @pytest.mark.needs('chromium')
 def test_the_dashboard_benchmark_opens_a_list():
     assert {'first_rows_ms', 'heap_mb'} <= {figure['metric'] for figure in bench('dashboard') if figure['value']}

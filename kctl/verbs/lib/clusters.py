@@ -68,6 +68,18 @@ DEVICES = click.option(
 )  # fmt: skip
 
 
+def from_options(command: Command) -> Command:
+    """Adds `source` and `trust`."""
+    trust = click.option(
+        '--trust', is_flag=True, help='With --from: let the file have pods that reach this machine, and any size.'
+    )
+    source = click.option(
+        '--from', 'source', metavar='FILE', type=_NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path)),
+        help='Make the new cluster a copy of one that `kctl cluster save` has written.',
+    )  # fmt: skip
+    return source(trust(command))
+
+
 def programs_option(default: str) -> Callable[[Command], Command]:
     return click.option(
         '--machine-programs',

@@ -10,6 +10,7 @@ import errno
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from knode.images.layers import tar
@@ -20,6 +21,8 @@ BLOCK_BYTES = 4096
 KEPT_XATTRS = (b'user.', b'security.capability')
 OVERLAY_XATTRS = b'user.overlay.'
 """Extended attributes with this prefix are dropped, because they control overlayfs itself."""
+OWNER = 'user.kubeling.owner'
+"""The extended attribute `UID:GID` of a file that could not get this owner. A saved cluster takes it to other nodes."""
 
 
 @dataclass(slots=True)
@@ -171,7 +174,11 @@ class Applier:
 
     def _set_metadata(self, path: bytes, entry: tar.Entry) -> None:
         """Set the owner first, then the rest, because chown clears set-uid bits and file capabilities."""
-        if self.own and not self.chown(path, entry.uid, entry.gid):
+        if entry.kind == tar.DIRECTORY:
+            with suppress(OSError):  # only a lower layer can have given it one
+                os.removexattr(path, OWNER)
+        is_owned = self.chown(path, entry.uid, entry.gid) if self.own else not (entry.uid or entry.gid)
+        if self.own and not is_owned:
             self.done.unmapped += 1
             if not self.chown(path, entry.uid, -1):
                 self.chown(path, -1, entry.gid)
@@ -180,6 +187,8 @@ class Applier:
         for name, value in entry.xattrs.items():
             if name.startswith(KEPT_XATTRS) and not name.startswith(OVERLAY_XATTRS):
                 _set_xattr(path, name, value)
+        if not is_owned:
+            _set_xattr(path, OWNER.encode(), b'%d:%d' % (entry.uid, entry.gid))
         if entry.kind != tar.DIRECTORY:
             _set_time(path, entry.mtime)
 

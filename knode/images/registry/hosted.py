@@ -5,6 +5,7 @@
     repositories/<name>/tags/<tag>             the digest of a manifest
     repositories/<name>/manifests/<hex>        its media type, and how it was pushed
     repositories/<name>/blobs/<hex>            an empty file for each blob of the repository
+    former-ports                               the registry's ports in the saved clusters that this one is a copy of
     uploads/<id>                               unfinished blobs
 
 A `/` of a name is written as `+`. No node uses the registry's port, which any program could take while it is down.
@@ -24,6 +25,8 @@ from knode.images.registry.installer import Incoming, Installer, Progress
 from knode.images.registry.records import StoredImage
 from knode.images.registry.resolver import resolve
 from knode.node.errors import ImageError, os_text
+
+FORMER_PORTS, FORMER_PORTS_MAX = 'former-ports', 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,11 +78,23 @@ class _Repository:
         return text
 
 
+def _former_ports(disk: Disk, images: Path) -> list[str]:
+    file = images / FOLDER / FORMER_PORTS
+    return disk.read(file).decode(errors='replace').split()[-FORMER_PORTS_MAX:] if file.is_file() else []
+
+
+def add_former_port(disk: Disk, images: Path, port: int) -> None:
+    """Keep the names with a saved cluster's port, which its pods have, leading to this registry. Raises OSError."""
+    ports = dict.fromkeys([*_former_ports(disk, images), str(port)])
+    disk.replace(images / FOLDER / FORMER_PORTS, ' '.join(ports).encode())
+
+
 class Hosted:
     def __init__(self, disk: Disk, images: Path, port: int) -> None:
         """images: the nodes' image directory. port: that of the registry on localhost."""
         self._files = Files(disk, images / FOLDER)
-        self.hosts = frozenset(f'{host}:{port}' for host in ('localhost', '127.0.0.1', '[::1]'))
+        ports = port, *_former_ports(disk, images)
+        self.hosts = frozenset(f'{host}:{one}' for host in ('localhost', '127.0.0.1', '[::1]') for one in ports)
         """The registry's names in image references."""
 
     def has_other(self, reference: Reference, stored: StoredImage | None) -> bool:

@@ -75,6 +75,11 @@ class Records:
                     continue
             self.env.disk.remove(self.directory / name)
 
+    def stored(self) -> list[StoredImage]:
+        """Read the records of an agent that may be running, and change nothing. Raises ImageError for a damaged one."""
+        names = self.env.disk.listdir(self.directory)
+        return [self._read(self.directory / name) for name in names if name.endswith(RECORD)]
+
     def all(self) -> tuple[StoredImage, ...]:
         return tuple(self._images.values())
 

@@ -187,7 +187,7 @@ def _take_identity(spec: Mapping[str, Any], users: Users, *, first: bool) -> tup
     try:
         resolved = identity.of_image(spec) if spec.get('root') and first else {}
         if spec.get('adopts') and resolved.get('uid'):
-            adoption.adopt(spec['mounts'], resolved['uid'])
+            adoption.adopt(spec['mounts'], resolved['uid'], spec['adopts'])
         if spec.get('own_ids'):
             own_ids.enter(spec['own_ids'], first=first)
         return resolved, identity.take({**spec, **resolved}, users)

@@ -11,3 +11,5 @@ NODE_ROOT_FD = 200
 """The descriptor under which a shim keeps the mount namespace of its node's root directory."""
 UNOWNED = 'user.kubeling.unowned'
 """The extended attribute of a directory whose files were written with one user id."""
+UNOWNED_FOR_ROOT = 'trusted.kubeling.unowned'
+"""The same on a node of the machine's root. No container can set it to get root's files."""
