@@ -76,6 +76,7 @@ STORE = (
 )
 ETCD_PROTOCOL = (
     Goal('put', '100 clients', 'ops_per_s', 1),
+    Goal('watch', '1000 watchers', 'events_per_s', 2),
     Goal('watch', '1000 watchers, 16 writers', 'events_per_s', 2),
     Goal('watch', '1000 watchers, own connections, 16 writers', 'events_per_s', 2),
     Goal('failover', FAILOVER, 'median_ms', 0.1),

@@ -23,7 +23,9 @@ MIB = 1024 * 1024
 CALL_UNSENT_MAX = MIB
 """Unsent bytes at which a call is no longer writable."""
 CLIENT_UNSENT_MAX = 256 * MIB
-"""Unsent bytes at which a connection is closed. Only replies that could not wait for `when_writable` get this far."""
+"""Unsent bytes at which a connection is closed. Only the replies to calls that were under way get this far."""
+WAKES_AT_ONCE = 32
+"""Most waiting calls of a connection that go on in one event-loop iteration."""
 GRACE_S = 0.05
 """Added to a deadline, so that a client that is alive reports it in its own words."""
 _TIMEOUT = re.compile(rb'(\d{1,8})([HMSmun])').fullmatch
@@ -91,8 +93,11 @@ class Client:
         return self.transport.get_extra_info('peercert') or None
 
     def wake(self) -> None:
-        while self.waiting and not self.unsent.is_spent:
+        for _ in range(WAKES_AT_ONCE):
+            if not self.waiting or self.unsent.is_spent:
+                return
             self.waiting.popitem(last=False)[0].wake()
+        self.loop.call_soon(self.wake)
 
 
 class Call(ABC):
@@ -198,7 +203,9 @@ class Call(ABC):
             self.run(self._read)
 
     def on_end(self, trailers: Sequence[Field]) -> None:
-        if not self.is_closed:
+        if not self.streams_requests:
+            self.when_writable(self._read_end)  # the reply to a write may be large, and cannot wait
+        elif not self.is_closed:
             self.run(self._read_end)
 
     def on_lost(self) -> None:

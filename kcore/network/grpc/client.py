@@ -62,6 +62,9 @@ class Call:
         return reply
 
     def on_data(self, data: bytes) -> None:
+        if self.on_message and not self._buffer and int.from_bytes(data[1:5]) == len(data) - PREFIX.size:
+            self.on_message(data[PREFIX.size :])  # the usual case
+            return
         self._buffer += data
         if self.on_message is not None:
             while (message := self._take()) is not None:

@@ -42,8 +42,7 @@ class App(asyncio.Protocol):
             b'/chat': call.send,
             b'/hold': lambda _: None,
             b'/fail': lambda text: call.end(GrpcError(Code.NOT_FOUND, text.decode())),
-            b'/large': lambda _: call.when_writable(lambda: call.reply(self.piece())),
-            b'/reckless': lambda _: call.reply(self.piece()),
+            b'/large': lambda _: call.reply(self.piece()),
             b'/endless': lambda _: self.pour(call),
         }[path]
 
@@ -219,7 +218,7 @@ async def test_a_client_that_reads_none_of_many_large_replies_is_dropped(app):
     channel.transport.pause_reading()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(calls, 'CLIENT_UNSENT_MAX', MIB)
-        ends = await asyncio.gather(*(channel.unary(b'/reckless', b'') for _ in range(20)), return_exceptions=True)
+        ends = await asyncio.gather(*(channel.unary(b'/large', b'') for _ in range(20)), return_exceptions=True)
     assert all(isinstance(end, ConnectionError) for end in ends)
 
 
