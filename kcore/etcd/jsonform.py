@@ -33,7 +33,7 @@ class Malformed(ValueError):
 
 def to_json(message: Any) -> dict[str, Any]:
     """The fields that are set. Bytes are base64, and integers of 64 bits are strings."""
-    found = {}
+    found: dict[str, Any] = {}
     for field, value in message.ListFields():
         kind = field.type
         if kind in _LONG:  # none of them is repeated

@@ -39,7 +39,7 @@ class _Parser:
         self.events: deque[tuple[Head, bool, bool] | bytes | None] = deque()
         self.is_in_head = False
         self._parser = httptools.HttpRequestParser(self)
-        self._path = b''
+        self._path = self._plain_head = b''
         self._headers: list[Field] = []
         self._size = self._fruitless = 0
 
@@ -47,14 +47,25 @@ class _Parser:
         """Returns the status of a refusal."""
         known = len(self.events)
         try:
-            self._parser.feed_data(data)
-        except httptools.HttpParserUpgrade:
+            self._parse(memoryview(data))
+        except httptools.HttpParserUpgrade:  # CONNECT
             return HTTPStatus.NOT_IMPLEMENTED
         except httptools.HttpParserError as e:
             is_large = isinstance(e.__context__, _TooLarge)
             return HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE if is_large else HTTPStatus.BAD_REQUEST
         self._fruitless = self._fruitless + len(data) if len(self.events) == known else 0  # `httptools` holds them
         return HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE if self._fruitless > HEAD_BYTES_MAX else None
+
+    def _parse(self, data: memoryview) -> None:
+        """Java's client and curl offer an upgrade, at which `httptools` stops. It then gets the head again without."""
+        while True:
+            try:
+                self._parser.feed_data(data)
+                return
+            except httptools.HttpParserUpgrade as e:
+                data = data[e.args[0] :]
+            self._parser = httptools.HttpRequestParser(self)
+            self._parser.feed_data(self._plain_head)
 
     def on_message_begin(self) -> None:
         self.is_in_head, self._path, self._headers, self._size = True, b'', [], 0
@@ -71,7 +82,10 @@ class _Parser:
 
     def on_headers_complete(self) -> None:
         parser, headers, self._headers, self.is_in_head = self._parser, self._headers, [], False
-        if not parser.should_upgrade():
+        if parser.should_upgrade():
+            lines = b''.join(b'%b: %b\r\n' % header for header in headers if header[0] != b'upgrade')
+            self._plain_head = b'%b %b HTTP/1.1\r\n%b\r\n' % (parser.get_method(), self._path, lines)
+        else:
             head = Head(parser.get_method(), dict(headers).get(b'host', b''), self._path, headers, None)
             is_modern = parser.get_http_version() == '1.1'
             self.events.append((head, is_modern, is_modern and parser.should_keep_alive()))

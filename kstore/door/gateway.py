@@ -54,7 +54,7 @@ class JsonCall(Call):
         if not self._scanned:
             if space := _SPACE(buffer):
                 del buffer[: space.end()]
-            if buffer[:1] not in (b'', b'{'):
+            if buffer and not buffer.startswith(b'{'):
                 raise _invalid(f'invalid character {chr(buffer[0])!r} looking for beginning of value')
         if not (end := self._scan()):
             return None

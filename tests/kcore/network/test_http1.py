@@ -15,6 +15,7 @@ from tests.support.wires import Wire, damaged
 
 GET = b'GET /a HTTP/1.1\r\nHost: x\r\n\r\n'
 POST = b'POST /b HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\nhi'
+UPGRADE = b'POST /u HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 2\r\n\r\nhu'
 CHUNKED = b'POST /c HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nh\r\n1\r\no\r\n0\r\n\r\n'
 
 
@@ -53,10 +54,10 @@ def answer(text: bytes) -> bytes:
 
 @pytest.mark.parametrize('size', [1, 1000])
 async def test_pipelined_requests_are_answered_in_order(size):
-    server, data = Server(), GET + POST + CHUNKED + b'GET /old HTTP/1.0\r\n\r\n'
+    server, data = Server(), GET + POST + CHUNKED + UPGRADE + b'GET /old HTTP/1.0\r\n\r\n'
     for at in range(0, len(data), size):
         server.data_received(data[at : at + size])
-    modern = answer(b'/a') + b'HTTP/1.1 100 Continue\r\n\r\n' + answer(b'/bhi') + answer(b'/cho')
+    modern = answer(b'/a') + b'HTTP/1.1 100 Continue\r\n\r\n' + answer(b'/bhi') + answer(b'/cho') + answer(b'/uhu')
     assert server.transport.written == modern + b'HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n/old'
     assert server.transport.closed
 
@@ -75,7 +76,7 @@ async def test_no_request_is_read_while_the_client_reads_no_response():
 REFUSED = {
     'no HTTP': ([b'GET\0'], 400),
     'two lengths': ([CHUNKED.replace(b'\r\n', b'\r\nContent-Length: 1\r\n', 1)], 400),
-    'an upgrade': ([b'GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n'], 501),
+    'a tunnel': ([b'CONNECT a:1 HTTP/1.1\r\n\r\n'], 501),
     'many headers': ([GET[:-2] + b'a: b\r\n' * http1.HEADERS_MAX + b'\r\n'], 431),
     'a large header': ([GET[:-2] + b'a: ' + b'b' * HEAD_BYTES_MAX + b'\r\n\r\n'], 431),
     'an endless path': ([b'GET /', *[b'a' * 50_000] * 3], 431),
@@ -112,7 +113,7 @@ async def test_damaged_input_raises_nothing_and_leaves_no_request_behind():
     rng = random.Random(1)
     for _ in range(500):
         server = Server()
-        for piece in damaged(GET + POST + CHUNKED, rng):
+        for piece in damaged(GET + UPGRADE + POST + CHUNKED, rng):
             server.data_received(piece)
         server.connection_lost(None)
         assert all(request.is_over for request in server.requests)

@@ -13,6 +13,8 @@ import pytest
 
 from kcore.network.grpc import health
 from kcore.network.grpc.status import Code, GrpcError
+from kstore.replication.node import Node
+from tests.kstore.door.simulated import simulated
 from tests.support.ports import free_port
 
 
@@ -81,7 +83,9 @@ async def test_a_member_without_a_leader_is_alive_but_not_ready(stores, monkeypa
         }
         assert {path: ((got := await web.get(path)).status_code, got.text) for path in answers} == answers
         assert (await web.post('/livez')).status_code == 405
-        refused = await web.post('/v3/lease/leases', headers={'Grpc-Metadata-hasleader': 'true'})
+        local = {'key': 'YQ==', 'serializable': True}
+        assert (await web.post('/v3/kv/range', json=local)).status_code == 200
+        refused = await web.post('/v3/kv/range', json=local, headers={'Grpc-Metadata-hasleader': 'true'})
         assert (refused.status_code, refused.json()['message']) == (503, 'etcdserver: no leader')
 
 
@@ -122,3 +126,17 @@ assert not {'hpack', 'httptools', 'kstore.door.front'} & sys.modules.keys()
 import kstore.door.front
 assert not {'google.protobuf', 'prometheus_client', 'aiohttp'} & sys.modules.keys()"""
     subprocess.run([sys.executable, '-c', program], check=True)
+
+
+@simulated()
+async def test_a_learner_and_a_member_with_wrong_contents_refuse_most_calls(store, monkeypatch):
+    etcd = await store.etcd()
+    with monkeypatch.context() as patch:
+        patch.setattr(Node, 'is_learner', True)
+        await etcd.call('KV/Range', key=b'a', serializable=True)
+        for name in ('KV/Range', 'KV/Put'):
+            with pytest.raises(GrpcError, match='rpc not supported for learner'):
+                await etcd.call(name, key=b'a')
+    store.member.verifier.corrupt = 'contents differ'
+    with pytest.raises(GrpcError, match='corrupt cluster'):
+        await etcd.call('KV/Range', key=b'a', serializable=True)
