@@ -158,6 +158,12 @@ class Denied(StoreError):
     code = 21
 
 
+class ResultTooLarge(StoreError):
+    """The leader has served the request, but its result does not fit into a frame for the member that asked."""
+
+    code = 22
+
+
 def _tree(cls: type[StoreError]) -> list[type[StoreError]]:
     return [cls, *(d for child in cls.__subclasses__() for d in _tree(child))]
 

@@ -35,7 +35,7 @@ class Door:
         self.cluster_id, self.member_id = cluster_id(member.config.cluster), member.config.id
         self.callers = Callers(member.config, member.fsm, env.clock)
         self.caller = self.callers.of
-        self.proposer = Proposer(member.router, env.clock, env.rng, member.config.request_timeout_s)
+        self.proposer = Proposer(member, env)
         self.acknowledged = 0
         """The newest revision of an answered write. A follower answers before it has applied the write itself."""
         self.slow_watchers: Callable[[], int] = int

@@ -6,17 +6,16 @@ router can then repeat a write whose outcome is unknown, where etcd answers with
 
 from __future__ import annotations
 
-import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 import msgpack
 
-from kcore.env import Clock
+from kcore.env import Env
 from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, too_large
-from kstore.errors import OK, NoLeader, Outdated, Overloaded, SessionExpired, Timeout, from_wire
-from kstore.member.router import Router
+from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, SessionExpired, Timeout, from_wire
+from kstore.member.member import Member
 from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, Respond
 from kstore.state.session import SESSION_RESULTS_MAX
 from kstore.wire import Op, failure, split_result
@@ -48,8 +47,8 @@ class _Session:
 class Proposer:
     """Sends the commands of one member's door to the leader."""
 
-    def __init__(self, router: Router, clock: Clock, rng: random.Random, timeout_s: float) -> None:
-        self._router, self._now, self._rng, self._timeout_s = router, clock.monotonic, rng, timeout_s
+    def __init__(self, member: Member, env: Env) -> None:
+        self._member, self._now, self._rng = member, env.clock.monotonic, env.rng
         self._session = self._new_session()
         self._held = self._held_bytes = 0
 
@@ -59,8 +58,8 @@ class Proposer:
     ) -> None:  # fmt: skip
         """Replicate a command, and call `respond` once with its packed result.
 
-        `guard` is the key of a compare-and-swap (see kstore.member.contention). After the errors Timeout and
-        SessionExpired the outcome is unknown; after any other the command has changed nothing.
+        `guard` is the key of a compare-and-swap (see kstore.member.contention). After the errors Timeout,
+        SessionExpired and ResultTooLarge the outcome is unknown; after any other the command has changed nothing.
         """
         session = self._session
         acked = next(iter(session.unanswered), session.sequence + 1)
@@ -73,6 +72,13 @@ class Proposer:
         session.unanswered[sequence] = None
 
         def answered(result: bytes) -> None:
+            if result[0] == ResultTooLarge.code:  # this member has the result too, once it has applied the command
+                sessions = self._member.fsm.sessions
+                self._member.barrier.read(lambda _: finish(sessions.result(session.id, sequence) or result))
+            else:
+                finish(result)
+
+        def finish(result: bytes) -> None:
             del session.unanswered[sequence]
             if result[0] == Outdated.code and not is_resent:  # the store's level has been raised for it
                 self.propose(action, arguments, respond, caller, guard, is_resent=True)
@@ -91,7 +97,7 @@ class Proposer:
 
     def _submit(self, command: bytes, respond: Respond, guard: bytes | None = None) -> None:
         try:
-            self._router.submit(Op.WRITE, command, respond, guard)
+            self._member.router.submit(Op.WRITE, command, respond, guard)
         except Overloaded as e:
             respond(failure(e))
 
@@ -119,7 +125,7 @@ class Proposer:
                 self._submit(write.command, write.respond, write.guard)
             elif result[0] not in _UNSETTLED:
                 write.respond(result)
-            elif self._now() - write.since < self._timeout_s:
+            elif self._now() - write.since < self._member.config.request_timeout_s:
                 self._hold(session, write)
             else:
                 write.respond(failure(NoLeader('no leader was elected in time')))

@@ -10,16 +10,18 @@ from collections.abc import Sequence
 from typing import Any, NoReturn
 
 from kcore.env import Clock
-from kstore.errors import NoLeader, NotLeader, Overloaded, StoreError, Timeout
+from kstore.errors import NoLeader, NotLeader, Overloaded, ResultTooLarge, StoreError, Timeout
 from kstore.member.barrier import ReadBarrier
 from kstore.member.leader import Leader
 from kstore.member.tickets import Respond, Ticket, Tickets
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
-from kstore.wire import Op, failure
+from kstore.wire import FRAME_BYTES_MAX, Op, failure
 
 SWEEP_S = 0.05
 """Interval at which waiting requests are retried and their deadlines checked."""
+ANSWER_BYTES_MAX = FRAME_BYTES_MAX // 2
+"""The largest result for a forwarded request. A frame over the limit would close the link to the follower."""
 _NOT_TRIED = (NoLeader.code, Overloaded.code)
 """Errors that tell a client that its write was not applied. After an attempt with an unknown outcome they could lie."""
 
@@ -80,6 +82,8 @@ class Router:
         number, op, body, guard = item
 
         def respond(result: bytes) -> None:
+            if len(result) > ANSWER_BYTES_MAX:
+                result = failure(ResultTooLarge(f'the request was served, but its result has {len(result)} bytes'))
             self._peers.answer(peer, [number, result])
 
         if not self._node.is_leader:

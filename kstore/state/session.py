@@ -95,6 +95,11 @@ class Sessions:
             raise Overloaded(f'more than {SESSION_RESULTS_MAX} unacknowledged requests of one client')
         return None
 
+    def result(self, client: int, sequence: int) -> bytes | None:
+        """The result of a request that was applied and is not acknowledged yet."""
+        session = self._sessions.get(client)
+        return None if session is None else session.results.get(sequence)
+
     def record(self, client: int, sequence: int, result: bytes) -> None:
         session = self._sessions[client]
         session.results[sequence] = result

@@ -204,3 +204,14 @@ async def test_writes_wait_while_the_results_of_others_are_large(store, monkeypa
     await asyncio.gather(*(etcd.call('KV/Txn', success=[op, PUT]) for _ in range(12)))
     assert store.member.store.revision == 14
     assert max(sizes) < 35_000
+
+
+@simulated(3)
+async def test_a_follower_answers_with_its_own_result_if_the_leaders_is_too_large_to_send(store, monkeypatch):
+    monkeypatch.setattr('kstore.member.router.ANSWER_BYTES_MAX', 1000)
+    etcd, peers, sizes = await store.etcd(store.follower), store.member.peers, []
+    keys = await fill(etcd, 20)
+    answer = peers.answer
+    peers.answer = lambda peer, item: (sizes.append(len(item[1])), answer(peer, item))
+    assert [kv.key for kv in (await etcd.call('KV/DeleteRange', **ALL, prev_kv=True)).prev_kvs] == keys
+    assert max(sizes) < 1000
