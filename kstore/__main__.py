@@ -1,4 +1,8 @@
-"""`python -m kstore --id 1 ...` runs a member; `python -m kstore status|get|put|...` talks to one."""
+"""`kstore FLAGS` runs a member, and `kstore status|get|put|...` talks to one.
+
+A member takes either etcd's flags or its own (`kstore.config`), whichever the command line has. If that could be
+either, the script `kstore` takes etcd's, and `python -m kstore` its own.
+"""
 
 from __future__ import annotations
 
@@ -10,20 +14,41 @@ with imports.quickly():
     from kcore import process
     from kstore.config import StoreConfig
 
+_OWN_ONLY = {'id', 'listen', 'peers', 'join', 'existing', 'cluster', 'http', 'tls-cert', 'tls-key', 'tls-ca'}
 
-def main(argv: list[str]) -> int:
+
+def main(argv: list[str], *, like_etcd: bool = False) -> int:
     if argv and not argv[0].startswith('-'):
         from kstore.ops.cli import main as cli  # noqa: PLC0415 — a member's start does not need it
 
-        return cli(argv)
+        return cli(argv, like_etcd=like_etcd)
+    if _takes_etcd_flags(argv, like_etcd):
+        with imports.quickly():
+            from kstore.standalone import launch  # noqa: PLC0415 — and the command line does not need these
+
+        return launch.main(argv)
     with imports.quickly():
-        from kstore.server import run  # noqa: PLC0415 — and the command line does not need this
+        from kstore.server import run  # noqa: PLC0415
 
     return process.main('kstore', run, StoreConfig.load(argv, prog='kstore'))
+
+
+def _takes_etcd_flags(argv: list[str], default: bool) -> bool:
+    given = {word[2:].partition('=')[0] for word in argv if word.startswith('--')}
+    foreign = {name for name in given if name.removeprefix('no-').replace('-', '_') not in StoreConfig.model_fields}
+    return not given & _OWN_ONLY and (default or bool(foreign - {'help'}))
+
+
+def script() -> int:
+    """The command `kstore`."""
+    try:
+        return main(sys.argv[1:], like_etcd=True)
+    except KeyboardInterrupt:  # while modules are still being loaded
+        return 130
 
 
 if __name__ == '__main__':
     try:
         sys.exit(main(sys.argv[1:]))
-    except KeyboardInterrupt:  # while modules are still being loaded
+    except KeyboardInterrupt:
         sys.exit(130)

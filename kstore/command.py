@@ -36,6 +36,7 @@ class Action(IntEnum):
     UPGRADE = 11  # [[member, ...]] → [revision]; raises the level, which these members are known to have
     AUTH = 12  # [verb, *arguments] → [revision]; see kstore.state.auth
     ALARM = 13  # [member, 'NOSPACE' or 'CORRUPT', raised] → [revision]
+    DESCRIBE = 20  # [member, {field: value}] → [revision]; sets fields of a member's profile
 
 
 _ACTIONS = {int(action): action for action in Action}

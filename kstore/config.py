@@ -43,6 +43,7 @@ class StoreConfig(Config):
     host_whitelist: tuple[str, ...] = Field(
         (), description='Host names that HTTP requests without TLS may use; empty or * for all.'
     )
+    pprof: bool = Field(False, description='Serve CPU profiles at /debug/pprof/profile of the client port.')
     max_request_bytes: int = Field(
         1536 << 10, ge=1, le=3 << 20, description="Largest write through etcd's API. One value has at most 1.5 MiB."
     )
@@ -71,6 +72,10 @@ class StoreConfig(Config):
         0.0, ge=0, description='Log the timing of each write that takes longer at the leader; 0: off.'
     )
     compact_count: int = Field(1_000_000, ge=0, description='At most this many old revisions are kept; 0: no limit.')
+    compact_step: int = Field(1_000, ge=1, description='Old revisions are compacted once this many are due.')
+    log_keep_entries: int = Field(
+        10_000, ge=1, description='Applied entries that the log keeps for members that lag. It is cut at twice this.'
+    )
     auth_token_ttl_s: int = Field(300, gt=0, description="How long a token of etcd's protocol lasts without use.")
     bcrypt_cost: int = Field(10, ge=4, le=16, description='Cost of the hashes of new passwords.')
     certificate_users: bool = Field(

@@ -25,10 +25,24 @@ OWNER = 'member'
 ANYONE = 0
 """The owner recorded in a restored directory until its first start."""
 DAMAGE = 'damaged'
+IDENTITY = 'identity.json'
+"""File of a member that is started with etcd's flags: see `kstore.standalone.identity`."""
 VERSION = 3
 
 _OWNER = re.compile(rb'((\d+) in format (\d+),.*) \[([0-9a-f]{8})\]\n')
 _OWNER_OF_1 = re.compile(rb'(\d+)\n')
+_ETCD_FILE = re.compile(r'[0-9a-f]{16}-[0-9a-f]{16}\.(wal|snap)|db')
+
+
+def check_not_etcd(data_dir: Path, disk: Disk) -> None:
+    """Raise Refused for etcd's data directory and for the folders in it. Call it before anything is written there."""
+    for folder in ('member/snap', 'member/wal', 'snap', 'wal', '.'):
+        with contextlib.suppress(NotADirectoryError):  # our `member` is a file
+            if any(map(_ETCD_FILE.fullmatch, disk.listdir(data_dir / folder))):
+                raise Refused(
+                    f'{data_dir} holds the data of etcd, and is left as it is. To move them, run `etcdctl snapshot '
+                    'save FILE` against etcd, and then `kstore snapshot restore FILE --data-dir NEW`'
+                )
 
 
 @contextlib.contextmanager

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import ssl
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from typing import NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 import structlog
 
 from kcore.config import split_address
 from kcore.env import Env
-from kcore.network.tls import Identity
+from kcore.network.tls import ClientTls, Identity
 from kcore.process import Ready
-from kcore.tasks import DataLost, causes, start_essential
+from kcore.tasks import DataLost, causes, start, start_essential
 from kstore import datadir
 from kstore.config import StoreConfig
 from kstore.door.entrance import Entrance
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
-from kstore.errors import Corrupt
+from kstore.errors import Corrupt, Refused
 from kstore.member.member import Member
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import ConfState
@@ -26,22 +29,46 @@ from kstore.replication import wal
 
 log = structlog.get_logger('kstore.server')
 
+PROTOCOLS = ('h2', 'http/1.1')
+"""What TLS offers to clients by ALPN."""
+
 
 class Unusable(Corrupt, DataLost):
     """The member's data are damaged or missing. The text ends with the remedy."""
 
 
-async def run(config: StoreConfig, env: Env, ready: Ready) -> None:
-    """Serve until cancelled; `ready` is called once a leader is known.
+class Port(NamedTuple):
+    """An address to listen at, and who may connect there."""
+
+    address: str
+    tls: ssl.SSLContext | None
+    clients: bool = True
+    peers: bool = True
+
+
+class Site(NamedTuple):
+    """How a member is reached, and how it reaches its peers."""
+
+    ports: Sequence[Port]
+    dialling: ClientTls
+    attend: Callable[[Member], Coroutine[Any, Any, None]] | None = None
+    """A task that runs beside the member."""
+
+
+async def run(config: StoreConfig, env: Env, ready: Ready, site: Site | None = None) -> None:
+    """Serve until cancelled; `ready` is called once a leader is known. `site` replaces `--listen` and the TLS flags.
 
     Raises Unusable; OSError when the address is taken; Refused when the data directory is in use, or another member's.
     """
+    datadir.check_not_etcd(config.data_dir, env.disk)
+    if site is None and env.disk.exists(config.data_dir / datadir.IDENTITY):
+        raise Refused(f"{config.data_dir} was made with etcd's flags: start it with those, by the command `kstore`")
     env.disk.mkdir(config.data_dir)
     with datadir.hold(config.data_dir):
         datadir.check_owner(config.data_dir, env.disk, config.id)
         try:
             _ensure_log(config, env)
-            await _serve(config, env, ready)
+            await _serve(config, env, ready, site or _one_port(config, env))
         except Exception as e:
             found = next((cause for cause in causes(e) if isinstance(cause, Corrupt | LogCorrupt)), None)
             if found is None:
@@ -66,10 +93,13 @@ def _ensure_log(config: StoreConfig, env: Env) -> None:
     new.close()
 
 
-async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
-    host, port = split_address(config.listen)
+def _one_port(config: StoreConfig, env: Env) -> Site:
     identity = tls_identity(config, env)
     listening, dialling = (identity.server(), identity.client) if identity is not None else (None, None)
+    return Site([Port(config.listen, listening)], dialling)
+
+
+async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site) -> None:
     claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     member = Member(config, env, Engine(backend))
@@ -78,19 +108,21 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
     try:
         claim()
         await member.node.recover()  # until then the tables may be older than what this member has acknowledged
-        server = await env.net.listen(member.connection, host, port, tls=listening)
-        try:
+        with contextlib.ExitStack() as listeners:
+            for port in site.ports:
+                accept = partial(member.connection, clients=port.clients, peers=port.peers)
+                listeners.callback((await env.net.listen(accept, *split_address(port.address), tls=port.tls)).close)
             async with asyncio.TaskGroup() as group:
                 start_essential(group, 'tables', _guard_tables(backend, member))
-                start_essential(group, 'member', member.run(dialling))
+                start_essential(group, 'member', member.run(site.dialling))
+                if site.attend is not None:
+                    start(group, 'attendant', site.attend(member))
                 if config.http is not None:
                     start_essential(group, 'http', entrance.serve_probes(config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)
                 await member.leader_known.wait()
                 env.disk.remove(config.data_dir / datadir.DAMAGE)
                 ready()
-        finally:
-            server.close()
     finally:
         await member.close()
 
@@ -120,4 +152,4 @@ def tls_identity(config: StoreConfig, env: Env) -> Identity | None:
     """
     if config.tls_cert is None or config.tls_key is None or config.tls_ca is None:
         return None
-    return Identity(env, (config.tls_cert, config.tls_key), (config.tls_ca,), protocols=('h2', 'http/1.1'))
+    return Identity(env, (config.tls_cert, config.tls_key), (config.tls_ca,), protocols=PROTOCOLS)

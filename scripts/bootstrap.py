@@ -30,11 +30,12 @@ SELDOM_IMPORTED = (
     'site-packages/(.*/tests|fontTools|kubernetes(_asyncio)?|matplotlib|mypyc?|numpy|PIL|playwright|setuptools)/'
 )
 # Only development needs these, and they are most of the source code that it installs.
-KCTL = """#!/bin/sh
+SCRIPTS = {'kctl': 'kctl.main import main', 'kstore': 'kstore.__main__ import script as main'}
+SCRIPT = """#!/bin/sh
 '''exec' "$(dirname "$(readlink -f "$0")")/python" "$0" "$@"
 ' '''
 import sys
-from kctl.main import main
+from %s
 sys.exit(main())
 """
 # For the shell a command that starts Python with this very file, for Python a string. It finds its interpreter beside
@@ -92,13 +93,14 @@ def unsupported():
 
 
 def link(site):
-    """Put the checkout on the interpreter's path, and `kctl` beside the interpreter."""
+    """Put the checkout on the interpreter's path, and the scripts beside the interpreter."""
     with open(os.path.join(site, 'kubeling.pth'), 'w') as f:
         f.write(os.path.relpath(os.path.realpath(ROOT), os.path.realpath(site)) + '\n')
-    kctl = os.path.join(BIN, 'kctl')
-    with open(kctl, 'w') as f:
-        f.write(KCTL)
-    os.chmod(kctl, 0o755)
+    for name, entry in SCRIPTS.items():
+        script = os.path.join(BIN, name)
+        with open(script, 'w') as f:
+            f.write(SCRIPT % entry)
+        os.chmod(script, 0o755)
 
 
 def install(lock, stamp):

@@ -10,6 +10,7 @@ from typing import Literal, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from kctl.local.components import ENTRIES, Entry
+from kstore.standalone import sources
 from scripts.generators import commands, gates
 
 COMMAND = 'python -m scripts.flags'
@@ -68,8 +69,19 @@ def section(title: str, entry: Entry) -> Iterator[str]:
     yield ''
 
 
+def etcd_section() -> Iterator[str]:
+    yield "## Store with etcd's flags\n"
+    yield 'Command: [`kstore`](kstore.md). Variables: `ETCD_*`. Any flag may have the prefix `experimental-`.\n'
+    yield '| flag | default | meaning |\n|---|---|---|'
+    for name, field in sources.SUPPORTED.items():
+        yield f'| `--{name}` | {default(field)} | {meaning(field)} |'
+    fixed = ', '.join(f'`--{name}={value}`' for name, value in sorted(sources.FIXED.items()))
+    yield f'\nThese describe what the store always does, and are accepted with no other value: {fixed}.\n'
+
+
 def page() -> str:
-    return '\n'.join([HEAD, *(line for role, title in TITLES.items() for line in section(title, ENTRIES[role]))])
+    sections = (line for role, title in TITLES.items() for line in section(title, ENTRIES[role]))
+    return '\n'.join([HEAD, *sections, *etcd_section()])
 
 
 if __name__ == '__main__':

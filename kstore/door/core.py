@@ -13,9 +13,9 @@ from kcore.network.grpc.calls import Call
 from kcore.tasks import start_detached
 from kstore.command import Action, Caller
 from kstore.door.callers import Callers
-from kstore.door.proposer import Proposer, outcome
-from kstore.errors import StoreError
+from kstore.door.proposer import Proposer
 from kstore.member.member import Member
+from kstore.member.tickets import answer_of
 from kstore.state.auth import ROOT
 from kstore.wire import cluster_id
 
@@ -74,10 +74,8 @@ class Door:
 
     async def write(self, call: Call | None, action: Action, *arguments: Any) -> Any:
         """Replicate a command for the client of a call, or else as root, and return its result. Raises StoreError."""
-        done: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         caller = Caller(ROOT) if call is None else self.caller(call)
-        self.proposer.propose(action, arguments, lambda r: None if done.done() else done.set_result(r), caller)
-        return outcome(await done)
+        return await answer_of(lambda respond: self.proposer.propose(action, arguments, respond, caller))
 
     def acknowledge(self, revision: int) -> pb.ResponseHeader:
         """The header of the response to a write."""
@@ -86,10 +84,7 @@ class Door:
 
     async def up_to_date(self) -> None:
         """Wait until this member has applied every write that was acknowledged so far. Raises NoLeader."""
-        passed: asyncio.Future[StoreError | None] = asyncio.get_running_loop().create_future()
-        self.member.barrier.read(lambda error: None if passed.done() else passed.set_result(error))
-        if error := await passed:
-            raise error
+        await self.member.barrier.passed()
 
     def when_closed(self, callback: Callable[[], object]) -> None:
         self._closers.append(callback)

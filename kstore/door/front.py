@@ -115,6 +115,10 @@ class Front:
                 from kstore.door.metrics import render  # noqa: PLC0415
 
                 page = Page(200, render(self._member, self.server, self._dispatcher, prefixes=not has_api), METRICS)
+            elif path == '/debug/pprof/profile' and has_api and self.config.pprof:
+                from kstore.door import profile  # noqa: PLC0415
+
+                page = await profile.page(parse_qs(query))
             else:
                 page = await probes.page(self._member, path, parse_qs(query, True), heeds_alarms=has_api)
         except Exception as e:

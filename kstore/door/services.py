@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from kstore.door.auth import AuthService
+from kstore.door.cluster import Cluster
 from kstore.door.concurrency import Concurrency
 from kstore.door.core import Door, Handler
 from kstore.door.kv import KeyValues
 from kstore.door.lease import Leases
+from kstore.door.maintenance import Maintenance
 from kstore.door.watch import WatchStream
 from kstore.door.watchers import Watchers
 
@@ -19,4 +21,6 @@ def handlers(door: Door) -> dict[str, Handler]:
         **Leases(door).handlers(),
         **AuthService(door).handlers(),
         **Concurrency(door, watchers).handlers(),
+        **Cluster(door).handlers(),
+        **Maintenance(door).handlers(),
     }

@@ -48,6 +48,7 @@ class Admin:
         self._verbs: dict[str, Callable[..., None]] = {
             'add': self._add,
             'promote': self._promote,
+            'update': self._update,
             'remove': self._remove,
             'move-leader': self._move,
         }
@@ -83,14 +84,12 @@ class Admin:
     # -- membership ----------------------------------------------------------------------------------------------
 
     def _add(self, ticket: Ticket, member: Any, address: Any) -> None:
-        known = self._member_ids()
         txn.check_int(member, 'member')
         if not 0 < member < 1 << 31 or not isinstance(address, str) or not is_address(address):
             raise BadRequest('add wants a member id from 1 to 2^31-1 and HOST:PORT')
-        if member in known:
+        if member in self._member_ids():
             raise Refused(f'{member} is a member already')
-        if any(a == address and m in known for m, a in self._addresses().items()):
-            raise Refused(f'another member has the address {address}')
+        self._check_unused(member, address)
         change = ConfChange(((Op.ADD_LEARNER, member),))
         self._set_address(ticket, member, address, lambda: self._change(ticket, change, lambda: self._done(ticket)))
 
@@ -104,6 +103,18 @@ class Admin:
             behind = status.last - (peer.match if peer else 0)
             raise Refused(f'learner {member} is not in sync with the leader: {behind} entries behind')
         self._change(ticket, ConfChange(((Op.ADD_VOTER, member),)), lambda: self._done(ticket))
+
+    def _update(self, ticket: Ticket, member: Any, address: Any) -> None:
+        if member not in self._member_ids():
+            raise Refused(f'{member} is no member')
+        if not isinstance(address, str) or not is_address(address):
+            raise BadRequest('update wants a member id and HOST:PORT')
+        self._check_unused(member, address)
+        self._set_address(ticket, member, address, partial(self._done, ticket))
+
+    def _check_unused(self, member: int, address: str) -> None:
+        if any(self._addresses().get(other) == address for other in self._member_ids() - {member}):
+            raise Refused(f'another member has the address {address}')
 
     def _remove(self, ticket: Ticket, member: Any) -> None:
         status = self._node.status()

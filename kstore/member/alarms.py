@@ -6,15 +6,14 @@ raises with `Action.ALARM` are replicated, and stay until they are disarmed.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 
-from kstore.errors import StoreError, from_wire
+from kstore.errors import StoreError
 from kstore.member.barrier import ReadBarrier
 from kstore.member.router import Router
 from kstore.member.tickets import Ticket, Tickets
 from kstore.state.fsm import StoreFsm
-from kstore.wire import Op, pack, split_result, success
+from kstore.wire import Op, pack, success
 
 _KINDS = {'DISK_FULL': 'NOSPACE', 'NOSPACE': 'NOSPACE', 'CORRUPT': 'CORRUPT'}
 
@@ -42,11 +41,7 @@ class Alarms:
 
     async def active(self) -> list[tuple[int, str]]:
         """The alarms of the leader, of this member, and those raised by hand. Raises StoreError."""
-        answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        self._router().submit(Op.ALARMS, None, lambda result: None if answer.done() else answer.set_result(result))
-        code, body = split_result(await answer)
-        if code:
-            raise from_wire(code, body)
+        body = await self._router().ask(Op.ALARMS, None)
         return sorted({(member, kind) for member, kind in body} | self._mine())
 
     def serve(self, ticket: Ticket) -> None:
@@ -54,11 +49,15 @@ class Alarms:
 
         def ready(error: StoreError | None) -> None:
             if error is None:
-                self._tickets.finish(ticket, success(pack(sorted(self._fsm.alarms | self._mine()))))
+                self._tickets.finish(ticket, success(pack(sorted(self.known()))))
             else:
                 self._tickets.retry(ticket, uncertain=False)
 
         self._barrier.read(ready)
+
+    def known(self) -> set[tuple[int, str]]:
+        """The alarms that this member knows without asking: its own, and those raised by hand."""
+        return self._fsm.alarms | self._mine()
 
     def _mine(self) -> set[tuple[int, str]]:
         return {(self._member, _KINDS[name]) for name in self._own() if name in _KINDS}

@@ -39,6 +39,13 @@ class ReadBarrier:
             self._scheduled = True
             self._loop.call_soon(self._start_round)
 
+    async def passed(self) -> None:
+        """Wait until the local state is up to date. Raises NoLeader at the deadline."""
+        done: asyncio.Future[StoreError | None] = self._loop.create_future()
+        self.read(lambda error: None if done.done() else done.set_result(error))
+        if error := await done:
+            raise error
+
     def sweep(self, now: float) -> None:
         """Fail overdue callers and start a round for the others."""
         overdue = [ready for ready, deadline in self.waiting if deadline <= now]

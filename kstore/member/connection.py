@@ -122,8 +122,19 @@ class Handler(Protocol):
 class Connection(asyncio.Protocol):
     """One accepted connection, from a client or a peer."""
 
-    def __init__(self, handler: Handler, dispatch: Callable[[Connection, list[Any]], None]) -> None:
-        """`dispatch` serves a request `[id, op, ...]`. A StoreError that it raises becomes the reply."""
+    def __init__(
+        self,
+        handler: Handler,
+        dispatch: Callable[[Connection, list[Any]], None],
+        *,
+        clients: bool = True,
+        peers: bool = True,
+    ) -> None:
+        """`dispatch` serves a request `[id, op, ...]`. A StoreError that it raises becomes the reply.
+
+        `clients`: whether gRPC and HTTP are served. `peers`: whether the other side may be a member.
+        """
+        self._for_clients, self._for_peers = clients, peers
         self._dispatch = dispatch
         self._handler = handler
         self._reader = FrameReader(HELLO_BYTES_MAX)
@@ -260,7 +271,7 @@ class Connection(asyncio.Protocol):
 
     def _sniff(self, first: bytes) -> bytes:
         """Hand the connection over if it begins with the method of an HTTP request. Returns the bytes that are ours."""
-        if self._handler.guests is None or not first[:1].isupper():
+        if self._handler.guests is None or not self._for_clients or not first[:1].isupper():
             self._first = None
             return first
         self._first = first
@@ -276,6 +287,8 @@ class Connection(asyncio.Protocol):
 
     def _on_hello(self, payload: bytes) -> None:
         theirs = Hello.decode(payload)
+        if theirs.role is Role.PEER and not self._for_peers:
+            raise ProtocolError('a member connected to a client URL; it needs one of --listen-peer-urls')
         ours = self._handler.hello(theirs)
         if self._timer is not None:
             self._timer.cancel()

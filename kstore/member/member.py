@@ -71,6 +71,8 @@ class Member:
         """Set once this member has known a leader."""
         self.members: dict[int, str] = {}
         """Address of every member, this one included."""
+        self.profile: dict[str, Any] = {}
+        """With etcd's flags: this member's `name`, its `client_urls`, and the `scheme` of peer URLs."""
         self._newcomers: dict[int, tuple[str, int]] = {}
         """Peers that say that they have joined, until this member's own log confirms it."""
         self.peers = Peers(self._hello, {}, env)
@@ -78,7 +80,7 @@ class Member:
         self.peers.secret_for = self.access.secret_for
         self._members_changed()
         ticks = config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks
-        raft = NodeConfig(config.id, config.data_dir, config.founders, *ticks)
+        raft = NodeConfig(config.id, config.data_dir, config.founders, *ticks, config.log_keep_entries)
         self.tracer = Tracer(clock, config.trace_ms / 1000) if config.trace_ms else None
         node = self.node = Node(raft, env, self.fsm, self.peers, self.tracer)
 
@@ -200,9 +202,10 @@ class Member:
 
     # -- connections ---------------------------------------------------------------------------------------------
 
-    def connection(self) -> Connection:
-        """Protocol factory of the listening socket."""
-        return Connection(self, self._requests.dispatch)
+    def connection(self, *, clients: bool = True, peers: bool = True) -> Connection:
+        """Protocol factory of a listening socket, which may be for only clients or only peers."""
+        dispatch = self._requests.dispatch if clients else self._requests.dispatch_status
+        return Connection(self, dispatch, clients=clients, peers=peers)
 
     def hello(self, theirs: Hello) -> Hello:
         if theirs.cluster and theirs.cluster != self._hello.cluster:
@@ -263,6 +266,8 @@ class Member:
             'cluster': self.config.cluster,
             'member': self.config.id,
             'members': dict(self.members),
+            'started': [m for m, profile in self.fsm.profiles().items() if 'name' in profile],
+            'removed': [m for m, address in self.fsm.members().items() if not address],
             'voters': list(node.conf.voters),
             'learners': list(node.conf.learners),
             'active': sorted(m for m, peer in node.peers.items() if peer.active),

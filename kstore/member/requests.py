@@ -56,6 +56,12 @@ class Requests:
         except TypeError as e:
             raise BadRequest(f'malformed request: {e}') from e
 
+    def dispatch_status(self, connection: Connection, request: list[Any]) -> None:
+        """`dispatch` at a peer URL, where a member that joins asks for the status."""
+        if request[1] != Op.STATUS:
+            raise BadRequest('this is a peer URL; clients use one of --listen-client-urls')
+        self.dispatch(connection, request)
+
     def write(self, connection: Connection, number: int, command: Any, guard: Any = None) -> None:
         if type(command) is not bytes or not (guard is None or type(guard) is bytes):
             raise BadRequest('a command and its guard must be bytes')

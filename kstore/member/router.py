@@ -13,7 +13,7 @@ from kcore.env import Clock
 from kstore.errors import NoLeader, NotLeader, Overloaded, ResultTooLarge, StoreError, Timeout
 from kstore.member.barrier import ReadBarrier
 from kstore.member.leader import Leader
-from kstore.member.tickets import Respond, Ticket, Tickets
+from kstore.member.tickets import Respond, Ticket, Tickets, answer_of
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
 from kstore.wire import FRAME_BYTES_MAX, Op, failure
@@ -57,6 +57,10 @@ class Router:
     def submit(self, op: int, body: Any, respond: Respond, guard: bytes | None = None) -> None:
         """Have the leader serve a request. Raises Overloaded."""
         self._route(self._tickets.open(op, body, respond, guard))
+
+    async def ask(self, op: int, body: Any) -> Any:
+        """Have the leader serve a request, and return the body of its result. Raises StoreError."""
+        return await answer_of(lambda respond: self.submit(op, body, respond))
 
     def _route(self, ticket: Ticket) -> None:
         if self._node.is_leader:

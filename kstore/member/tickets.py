@@ -6,14 +6,15 @@ repeated, marked as a retry, and the state machine answers it with the result of
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
 from kcore.env import Clock
 from kstore.command import Command
-from kstore.errors import Overloaded, StoreError
-from kstore.wire import Op, failure
+from kstore.errors import Overloaded, StoreError, from_wire
+from kstore.wire import Op, failure, split_result
 
 INFLIGHT_MAX = 20_000
 """Requests in flight at one member; one more is refused as Overloaded."""
@@ -24,6 +25,16 @@ INFLIGHT_BYTES_MAX = 128 * 1024 * 1024
 
 Respond = Callable[[bytes], None]
 """A callback that takes the packed result of a request, once."""
+
+
+async def answer_of(request: Callable[[Respond], None]) -> Any:
+    """Make a request, and return the body of its result. Raises the StoreError that the result holds."""
+    answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+    request(lambda result: None if answer.done() else answer.set_result(result))
+    code, body = split_result(await answer)
+    if code:
+        raise from_wire(code, body)
+    return body
 
 
 @dataclass(eq=False, slots=True)

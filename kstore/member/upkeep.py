@@ -117,6 +117,6 @@ async def compact_history(config: StoreConfig, store: Store, node: Node, space: 
         if space.over_quota:  # deletes free space only once the old revisions are compacted
             target = max(target, previous)
         previous = revision
-        least = 1 if space.over_quota else min(1000, count or 1000)
+        least = 1 if space.over_quota else min(config.compact_step, count or config.compact_step)
         if node.is_leader and target - store.compacted >= least:
             node.propose(Command(Action.COMPACT, [target]).encode(), lambda _: None)  # the next check repeats a failure

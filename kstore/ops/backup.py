@@ -5,28 +5,37 @@ header `['kstore-snapshot', version, log index]`, then `[table, [key, value, key
 all bytes before. `restore` founds a *new* cluster on it: run it once for each member, from the same file. `recover`
 makes one surviving member of a cluster that lost its majority the only member of a new one, with all that its log
 holds. Neither is to be run on the directory of a running member.
+
+`summarize` and `restore` also take a snapshot of etcd (see `kstore.etcdfile`).
 """
 
 from __future__ import annotations
 
+import contextlib
+import hashlib
+import shutil
 import zlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from kcore.env import Env
 from kstore import wire
-from kstore.datadir import ANYONE, claim, hold
+from kstore.datadir import ANYONE, check_not_etcd, claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import BadRequest, Corrupt, ProtocolError
+from kstore.etcdfile import bolt
 from kstore.raft import confchange
 from kstore.raft.messages import NO_ONE, ConfState, HardState, SnapshotMeta
 from kstore.replication.wal import Wal
 from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSIONS, StoreFsm, load_snapshot
+from kstore.state.transfer import Contents, build
 
 READ_BYTES = 1024 * 1024
 RESTORED_TERM = 1
+IMPORTED_INDEX = 1
+"""The log index of a state that comes from etcd."""
 
 
 class Summary(NamedTuple):
@@ -66,12 +75,47 @@ async def save(chunks: AsyncIterator[bytes], path: Path, env: Env) -> int:
     return size
 
 
-def summarize(path: Path, env: Env) -> Summary:
+def summarize(path: Path, env: Env, *, check_hash: bool = True) -> Summary:
     """Check a whole backup and count what is in it. Raises Corrupt, OSError."""
+    if _is_etcds(path):
+        with _etcd_contents(path, check_hash) as contents:
+            return _etcd_summary(path, contents, *_count(contents))
     try:
         return _summarize(path, env.disk.read(path))
     except (ProtocolError, ValueError, TypeError, LookupError) as e:
         raise Corrupt(f'{path} is no backup, or damaged: {e}') from e
+
+
+def _is_etcds(path: Path) -> bool:
+    with path.open('rb') as file:
+        return bolt.begins_file(file.read(bolt.PAGE_BYTES))
+
+
+@contextlib.contextmanager
+def _etcd_contents(path: Path, check_hash: bool) -> Iterator[Contents]:
+    from kstore.etcdfile import rows  # noqa: PLC0415 — it loads etcd's messages
+
+    try:
+        with path.open('rb') as file:
+            if check_hash:
+                rows.check_digest(file)
+            yield rows.contents(bolt.Reader(file))
+    except Corrupt as e:
+        raise Corrupt(f'{path} cannot be used: {e}') from None
+
+
+def _count(contents: Contents) -> tuple[int, int]:
+    """The number of live keys, and of versions."""
+    live: set[bytes] = set()
+    versions = 0
+    for _, kv in contents.versions:
+        (live.add if kv.version else live.discard)(hashlib.blake2b(kv.key, digest_size=12).digest())
+        versions += 1
+    return len(live), versions
+
+
+def _etcd_summary(path: Path, contents: Contents, keys: int, versions: int) -> Summary:
+    return Summary(IMPORTED_INDEX, contents.revision, keys, len(contents.leases), versions, path.stat().st_size)
 
 
 def _summarize(path: Path, data: bytes) -> Summary:
@@ -99,7 +143,9 @@ def _summarize(path: Path, data: bytes) -> Summary:
     return Summary(index, revision, counts[Table.KEYS], counts[Table.LEASES], counts[Table.LOG], len(data))
 
 
-async def restore(path: Path, data_dir: Path, members: tuple[int, ...], env: Env, *, bump: int = 0) -> Summary:
+async def restore(
+    path: Path, data_dir: Path, members: tuple[int, ...], env: Env, *, bump: int = 0, check_hash: bool = True
+) -> Summary:
     """Make the data directory of one member of a new cluster with these members.
 
     bump: added to the revision, and everything before it counts as compacted, so that watchers from before the backup
@@ -107,21 +153,34 @@ async def restore(path: Path, data_dir: Path, members: tuple[int, ...], env: Env
     """
     if env.disk.listdir(data_dir):
         raise BadRequest(f'{data_dir} is not empty')
-    found = summarize(path, env)
-    env.disk.mkdir(data_dir)
-    engine = Engine(LmdbBackend(data_dir / 'state'))
     try:
-        await load_snapshot(engine, _pieces(env.disk.read(path)), found.log_index)
-        fsm = StoreFsm(engine)
-        for member in fsm.members():
-            engine.delete(Table.MEMBERS, member.to_bytes(8, 'big'))
-        _bump(fsm, bump)
-        await fsm.flush()
-    finally:
-        engine.close()
+        found = await _fill(path, data_dir, env, bump, check_hash)
+    except BaseException:
+        shutil.rmtree(data_dir / 'state', ignore_errors=True)  # so that the command can be repeated
+        raise
     _create_log(data_dir / 'wal', env, SnapshotMeta(found.log_index, RESTORED_TERM, ConfState(tuple(sorted(members)))))
     claim(data_dir, env.disk, ANYONE)
     return found._replace(revision=found.revision + bump)
+
+
+async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: bool) -> Summary:
+    """Make the tables of a data directory from a backup."""
+    with contextlib.ExitStack() as stack:
+        source = stack.enter_context(_etcd_contents(path, check_hash)) if _is_etcds(path) else summarize(path, env)
+        env.disk.mkdir(data_dir)
+        engine = stack.enter_context(contextlib.closing(Engine(LmdbBackend(data_dir / 'state'))))
+        if isinstance(source, Summary):
+            found = source
+            await load_snapshot(engine, _pieces(env.disk.read(path)), found.log_index)
+        else:
+            await build(engine, source, IMPORTED_INDEX)
+            keys, versions = (sum(1 for _ in engine.scan(table)) for table in (Table.KEYS, Table.LOG))
+            found = _etcd_summary(path, source, keys, versions)
+        fsm = StoreFsm(engine)
+        fsm.forget_members()
+        _bump(fsm, bump)
+        await fsm.flush()
+        return found
 
 
 def _bump(fsm: StoreFsm, revisions: int) -> None:
@@ -141,6 +200,7 @@ async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: 
     Everything in its log is kept, even what no majority had confirmed. Raises LogCorrupt, BadRequest, OSError; Refused
     while the member runs. bump: as for `restore`.
     """
+    check_not_etcd(data_dir, env.disk)
     if not env.disk.listdir(data_dir / 'wal'):
         raise BadRequest(f'{data_dir} is no data directory of a member')
     with hold(data_dir):

@@ -194,13 +194,15 @@ async def compact(client: StoreClient, args: argparse.Namespace, out: Output) ->
     return 0
 
 
-def _parser() -> argparse.ArgumentParser:
+def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
+    port = 2379 if like_etcd else 2390
     parser = argparse.ArgumentParser(prog='kstore', description='Talk to a running store.', allow_abbrev=False)
     common = argparse.ArgumentParser(add_help=False)
     common.add_argument(
-        '--endpoints', type=_endpoints, default=[('127.0.0.1', 2390)], metavar='H:P,H:P',
-        help='members to ask, HOST:PORT,HOST:PORT (127.0.0.1:2390)',
+        '--endpoints', type=_endpoints, default=[('127.0.0.1', port)], metavar='H:P,H:P',
+        help=f'members to ask, HOST:PORT,HOST:PORT (127.0.0.1:{port})',
     )  # fmt: skip
+    common.set_defaults(like_etcd=like_etcd)
     common.add_argument('--json', action='store_true', help='one JSON object a line')
     common.add_argument('--timeout', type=_seconds, default=5.0, metavar='SECONDS', help='patience with the store (5)')
     for name, text in (('cert', 'our certificate (PEM)'), ('key', 'its private key'), ('ca', 'CA of the members')):
@@ -278,7 +280,7 @@ def _seconds(text: str) -> float:
 
 def _endpoints(text: str) -> list[tuple[str, int]]:
     try:
-        found = [split_address(part) for part in text.split(',')]
+        found = [split_address(part.removeprefix('http://').removeprefix('https://')) for part in text.split(',')]
     except ValueError:
         found = []
     if not found or not all(host and 0 < port < 65536 for host, port in found):
@@ -305,9 +307,9 @@ async def _run(args: argparse.Namespace) -> int:
         return code
 
 
-def main(argv: Sequence[str]) -> int:
-    """Run one verb, and return the exit code."""
-    args = _parser().parse_args(['--help', *argv[1:]] if argv[0] == 'help' else argv)
+def main(argv: Sequence[str], *, like_etcd: bool = False) -> int:
+    """Run one verb, and return the exit code. like_etcd: with the defaults of a member that has etcd's flags."""
+    args = _parser(like_etcd=like_etcd).parse_args(['--help', *argv[1:]] if argv[0] == 'help' else argv)
     log.setup('kstore', level='error', final=False)  # failures are printed as one line, below
     try:
         args.tls = _tls(args)

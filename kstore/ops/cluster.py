@@ -5,20 +5,28 @@ from __future__ import annotations
 import argparse
 import asyncio
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from pydantic import ValidationError
+
+from kcore.config import explain
 from kcore.env import Env
 from kstore.client import StoreClient
-from kstore.errors import StoreError
+from kstore.datadir import IDENTITY
+from kstore.errors import Refused, StoreError
 from kstore.ops import backup
 from kstore.ops.output import Output, UsageError, show
 from kstore.raft.errors import LogCorrupt
+from kstore.standalone import identity
+from kstore.standalone.flags import EtcdFlags
 
 POLL_S = 0.02
 SLOW_S = 60.0
 """The shortest deadline of a verb that reads the whole store."""
+_ETCD_FLAGS = ('name', 'initial_cluster', 'initial_cluster_token', 'initial_advertise_peer_urls')
 
 __all__ = ['OFFLINE', 'LogCorrupt', 'add_verbs', 'each']
 
@@ -132,17 +140,45 @@ async def snapshot_save(client: StoreClient, args: argparse.Namespace, out: Outp
 
 
 async def snapshot_status(args: argparse.Namespace, out: Output) -> int:
-    out.object({'file': str(args.file), **backup.summarize(args.file, Env.real())._asdict()})
+    found = backup.summarize(args.file, Env.real(), check_hash=not args.skip_hash_check)
+    out.object({'file': str(args.file), **found._asdict()})
     return 0
 
 
 async def snapshot_restore(args: argparse.Namespace, out: Output) -> int:
-    found = await backup.restore(args.file, args.data_dir, args.members, Env.real(), bump=args.bump_revision)
-    out.object({'data_dir': str(args.data_dir), **found._asdict()})
+    """Make a data directory for a member with the store's own flags, or for one with etcd's."""
+    env, named = Env.real(), {name: value for name in _ETCD_FLAGS if (value := getattr(args, name)) is not None}
+    restore = partial(backup.restore, args.file, env=env, bump=args.bump_revision, check_hash=not args.skip_hash_check)
+    if named and args.members:
+        raise UsageError('--members does not go together with --name and the --initial-* flags')
+    if args.mark_compacted and not args.bump_revision:
+        raise UsageError('--mark-compacted needs --bump-revision')
+    if named or (args.like_etcd and not args.members):
+        data_dir, found = await _restore_like_etcd(named | {'data_dir': args.data_dir}, restore, env)
+    elif args.data_dir is None:
+        raise UsageError('snapshot restore wants --data-dir')
+    else:
+        data_dir, found = args.data_dir, await restore(args.data_dir, args.members or (1,))
+    out.object({'data_dir': str(data_dir), **found._asdict()})
     return 0
 
 
+async def _restore_like_etcd(
+    given: dict[str, Any], restore: Callable[[Path, tuple[int, ...]], Awaitable[backup.Summary]], env: Env
+) -> tuple[Path, backup.Summary]:
+    try:
+        flags = EtcdFlags.model_validate(given)
+        founder = partial(identity.founder, flags.name, flags.first_members(), flags.initial_cluster_token)
+    except ValueError as e:
+        raise UsageError(explain(e)[0] if isinstance(e, ValidationError) else str(e)) from None
+    found = await restore(flags.directory, tuple(founder().peers))
+    founder(found.revision).save(flags.directory, env.disk)
+    return flags.directory, found
+
+
 async def recover(args: argparse.Namespace, out: Output) -> int:
+    if Env.real().disk.exists(args.data_dir / IDENTITY):
+        raise Refused(f"{args.data_dir} was made with etcd's flags: start it with --force-new-cluster instead")
     found = await backup.recover(args.data_dir, args.id, args.listen, Env.real())
     out.object({'data_dir': str(args.data_dir), **found._asdict()})
     if not args.json:
@@ -192,11 +228,22 @@ def add_snapshots(verbs: Any, common: argparse.ArgumentParser) -> None:
         return sub
 
     action('save', snapshot_save, 'write a consistent backup while serving')
-    action('status', snapshot_status, 'check a backup')
-    sub = action('restore', snapshot_restore, 'make a data directory from a backup, for a new cluster')
-    sub.add_argument('--data-dir', type=Path, required=True, help='to be made; empty or missing')
-    sub.add_argument('--members', type=_ids, default=(1,), metavar='1,2,3', help='ids of all members to be')
-    sub.add_argument('--bump-revision', type=int, default=0, metavar='N', help='make old watchers start over')
+    status = action('status', snapshot_status, "check a backup, ours or etcd's")
+    sub = action('restore', snapshot_restore, "make a data directory from a backup, ours or etcd's, for a new cluster")
+    sub.add_argument('--data-dir', type=Path, help='to be made; empty or missing')
+    sub.add_argument('--members', type=_ids, metavar='1,2,3', help='ids of all members to be, for `python -m kstore`')
+    for name in _ETCD_FLAGS:
+        sub.add_argument(f'--{name.replace("_", "-")}', metavar='TEXT', help='as the member will be started')
+    sub.add_argument('--bump-revision', type=_bump, default=0, metavar='N', help='make old watchers start over')
+    sub.add_argument('--mark-compacted', action='store_true', help='as in etcdutl; --bump-revision implies it')
+    for parser in (status, sub):
+        parser.add_argument('--skip-hash-check', action='store_true', help="for a stopped etcd's member/snap/db")
+
+
+def _bump(text: str) -> int:
+    if not text.isdecimal() or int(text) >= 1 << 61:
+        raise argparse.ArgumentTypeError(f'{text!r}: wants a number from 0 to 2^61-1')
+    return int(text)
 
 
 def _ids(text: str) -> tuple[int, ...]:

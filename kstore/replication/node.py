@@ -306,6 +306,11 @@ class Node:
         return self._core is not None and self._core.leading is not None
 
     @property
+    def hears_leader(self) -> bool:
+        """Whether this member leads, or has lately heard from a leader."""
+        return self._core is not None and self._core.has_live_leader
+
+    @property
     def is_learner(self) -> bool:
         return self._core is not None and self.config.id in self._core.conf.learners
 

@@ -33,7 +33,8 @@ SNAPSHOT_MAGIC = 'kstore-snapshot'
 SNAPSHOT_VERSIONS = range(1, LEVEL + 1)
 """A snapshot's version is the level of its store."""
 _LEVEL, _ALARMS = b'level', b'alarms'
-_REPLICATED = (b'revision', b'compacted', b'swept', _LEVEL, _ALARMS, auth.PREFIX)
+_PROFILE, _PROFILES_END = b'member/', b'member0'
+_REPLICATED = (b'revision', b'compacted', b'swept', _LEVEL, _ALARMS, _PROFILE, auth.PREFIX)
 """How the rows of `Table.META` begin that belong in a snapshot."""
 _OF_LEVEL_1 = int(Action.UPGRADE)
 """The highest action that a store applies at level 1."""
@@ -75,6 +76,7 @@ class StoreFsm:
             Action.UPGRADE: self._upgrade,
             Action.AUTH: self._auth,
             Action.ALARM: self._alarm,
+            Action.DESCRIBE: self._describe,
         }
         self._changes: list[Change] = []
         self.chunk_bytes = SNAPSHOT_CHUNK_BYTES
@@ -240,6 +242,25 @@ class StoreFsm:
     def members(self) -> dict[int, str]:
         """Addresses that were changed since the cluster was founded; empty ones are of members that are gone."""
         return {int.from_bytes(k, 'big'): v.decode() for k, v in self.engine.scan(Table.MEMBERS)}
+
+    def _describe(self, member: Any, fields: Any) -> bytes:
+        key = _PROFILE + txn.check_int(member, 'member').to_bytes(8, 'big')
+        if not isinstance(fields, dict):
+            raise BadRequest('a profile must be a map')
+        self.engine.put(Table.META, key, pack(self.profiles().get(member, {}) | fields))
+        return pack([self.store.revision])
+
+    def profiles(self) -> dict[int, dict[str, Any]]:
+        """What etcd's API tells about members: `name`, `peer_urls`, `client_urls`, and whether added as a `voter`."""
+        rows = self.engine.scan(Table.META, _PROFILE, _PROFILES_END)
+        return {int.from_bytes(key[-8:], 'big'): wire.unpack(row) for key, row in rows}
+
+    def forget_members(self) -> None:
+        """Delete all addresses and profiles, because a new cluster is founded on this state."""
+        for member in self.members():
+            self.engine.delete(Table.MEMBERS, member.to_bytes(8, 'big'))
+        for member in self.profiles():
+            self.engine.delete(Table.META, _PROFILE + member.to_bytes(8, 'big'))
 
     def added_members(self) -> list[int]:
         """The members that were added, or are being added. An address is replicated before its member joins."""

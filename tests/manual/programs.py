@@ -19,6 +19,7 @@ import click
 
 from kctl.main import cli
 from kctl.verbs.lib.flags import for_click
+from kstore.standalone import sources
 from tests.manual.pages import ROOT
 from tests.support.kubectl import KUBECTL
 
@@ -59,6 +60,8 @@ def check(words: list[str], *, complete: bool) -> None:
             _kctl(['kind', *args], complete)
         case 'kubectl', _:
             _kubectl(args)
+        case 'kstore', _:
+            _kstore(args, complete)
         case 'store', _:  # the shell function of operations.md
             check(['python', '-m', 'kstore', *args], complete=complete)
         case (('python' | 'python3'), ['-m', 'pdb', *rest]):
@@ -88,6 +91,12 @@ def _kctl(args: list[str], complete: bool) -> None:
         if not is_group or (verb := command.get_command(context, rest[0])) is None:
             raise Refused(f'{rest[0]} is no verb or argument of {command.name}')
         command, args = verb, rest[1:]
+
+
+def _kstore(args: list[str], complete: bool) -> None:
+    if args and not args[0].startswith('-'):
+        return check(['python', '-m', 'kstore', *args], complete=complete)
+    return _known_flags(args, {f'--{name}' for name in (*sources.SUPPORTED, *sources.FIXED, 'help', 'version')})
 
 
 def _kubectl(args: list[str]) -> None:

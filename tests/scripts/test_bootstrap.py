@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 import venv
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
@@ -72,3 +73,8 @@ def test_what_is_installed_depends_on_the_environments_interpreter_not_on_the_ca
     assert script.digest(str(lock)) == ''
     shutil.copy('/bin/sh', script.PYTHON)
     assert script.digest(str(lock)) not in (before, '')
+
+
+def test_a_checkout_has_the_scripts_that_pip_would_install(checkout: Path) -> None:
+    for name, entry in tomllib.loads((ROOT / 'pyproject.toml').read_text())['project']['scripts'].items():
+        assert f'from {entry.replace(":", " import ")}' in (checkout / '.venv' / 'bin' / name).read_text()

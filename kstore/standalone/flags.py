@@ -1,0 +1,224 @@
+"""The flags of etcd that this store supports, and the settings of a member that follow from them."""
+
+from __future__ import annotations
+
+import copy
+import math
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Annotated, Any, Literal, Self
+
+from pydantic import AfterValidator, BeforeValidator, Field, field_validator, model_validator
+from pydantic_settings import PydanticBaseSettingsSource, SettingsConfigDict
+
+from kcore.config import Config, split_address
+from kcore.meta.times import duration_ns
+from kstore.config import StoreConfig
+from kstore.urls import address_of, check_url, is_secure
+
+TICK_MS = 25
+_LEVELS = {'warn': 'warning', 'panic': 'error', 'fatal': 'error'}
+_ANY_HOST = ('0.0.0.0', '::')  # noqa: S104 — only compared
+
+
+def _seconds(value: Any) -> Any:
+    return duration_ns(value) / 1e9 if isinstance(value, str) else value
+
+
+def _own(name: str) -> Any:
+    """The default, the bounds and the help of a field of `StoreConfig`."""
+    return copy.copy(StoreConfig.model_fields[name])
+
+
+Urls = tuple[Annotated[str, AfterValidator(check_url)], ...]
+Seconds = Annotated[float, BeforeValidator(_seconds)]
+
+
+class EtcdFlags(Config):
+    """Run one member of the replicated store. `kstore help` lists the verbs that talk to running ones."""
+
+    model_config = SettingsConfigDict(env_prefix='ETCD_')
+    latency_critical = True
+
+    name: str = Field('default', max_length=255, description='Name of this member.')
+    data_dir: Path | None = Field(None, description='Directory for the log and the state; default: NAME.etcd.')
+    config_file: Path | None = Field(None, description='YAML file that replaces all flags and variables.')
+    listen_client_urls: Urls = Field(('http://localhost:2379',), min_length=1, description='Where clients connect.')
+    advertise_client_urls: Urls = Field((), description='Client URLs in the member list; default: those listened on.')
+    listen_peer_urls: Urls = Field(('http://localhost:2380',), min_length=1, description='Where members connect.')
+    listen_metrics_urls: Urls = Field((), max_length=1, description='One more http URL for health and metrics.')
+    initial_advertise_peer_urls: Urls = Field(
+        (), description='Peer URLs in the member list; default: those in --initial-cluster, or those listened on.'
+    )
+    initial_cluster: str = Field('', description='The first members as NAME=URL,...; default: this one alone.')
+    initial_cluster_state: Literal['new', 'existing'] = Field(
+        'new', description='Whether an empty directory founds a cluster, or joins one after `etcdctl member add`.'
+    )
+    initial_cluster_token: str = Field('etcd-cluster', description='Tells clusters with the same URLs apart.')
+    force_new_cluster: bool = Field(False, description='Go on as the only member, after a majority is lost for good.')
+    cert_file: Path | None = Field(None, description='Certificate (PEM) for https client URLs.')
+    key_file: Path | None = Field(None, description='Private key of --cert-file.')
+    trusted_ca_file: Path | None = Field(None, description='CA of the certificates that clients must then present.')
+    client_cert_auth: bool = Field(False, description="The common name of a client's certificate is its user.")
+    auto_tls: bool = Field(False, description='Use a self-signed certificate in place of --cert-file.')
+    peer_cert_file: Path | None = Field(None, description='Certificate (PEM) for https peer URLs.')
+    peer_key_file: Path | None = Field(None, description='Private key of --peer-cert-file.')
+    peer_trusted_ca_file: Path | None = Field(None, description='CA of the certificates that members must present.')
+    peer_client_cert_auth: bool = Field(False, description='Insist on --peer-trusted-ca-file.')
+    peer_auto_tls: bool = Field(False, description='Encrypt between members without verifying them.')
+    quota_backend_bytes: int = Field(0, description='Puts are refused at this size of the state; 0: 2 GiB; -1: never.')
+    auto_compaction_mode: Literal['periodic', 'revision'] = Field(
+        'periodic', description='What --auto-compaction-retention counts.'
+    )
+    auto_compaction_retention: str = Field(
+        '0', description='History to keep: hours, a duration such as 5m, or revisions; 0: all.'
+    )
+    snapshot_count: int = Field(20_000, ge=2, description='Applied entries at which the log is cut to half of them.')
+    heartbeat_interval: int | None = Field(
+        None, ge=5, le=10_000, description='Milliseconds between heartbeats; default: 50.'
+    )
+    election_timeout: int | None = Field(
+        None, ge=25, le=50_000, description='Milliseconds of silence before an election; default: 6 heartbeats.'
+    )
+    corrupt_check_time: Seconds = Field(
+        default='10m', ge=0, description='How often a member compares its contents with the leader; 0: never.'
+    )
+    watch_progress_notify_interval: Seconds = Field(
+        default='10m', ge=0.1, description='How often an idle watch that asked for it is told the revision.'
+    )
+    max_request_bytes: int = _own('max_request_bytes')
+    max_concurrent_streams: int = _own('max_concurrent_streams')
+    enable_grpc_gateway: bool = _own('gateway')
+    cors: tuple[str, ...] = Field((), description='Origins of the web pages that may use the client URLs; * for all.')
+    host_whitelist: tuple[str, ...] = Field((), description='Host names that requests without TLS may use.')
+    auth_token_ttl: int = _own('auth_token_ttl_s')
+    bcrypt_cost: int = _own('bcrypt_cost')
+    enable_pprof: bool = _own('pprof')
+    log_outputs: str = Field('stderr', description='Where the log goes: stderr, stdout or one file.')
+
+    @classmethod
+    def settings_customise_sources(cls, *_: Any, **sources: Any) -> tuple[PydanticBaseSettingsSource, ...]:
+        """`kstore.standalone.sources` has read the variables."""
+        return (sources['init_settings'],)
+
+    @field_validator('log_level', mode='before')
+    @classmethod
+    def _level(cls, level: str) -> str:
+        return _LEVELS.get(level, level)
+
+    @model_validator(mode='after')
+    def _relations(self) -> Self:
+        self._check_tls('', self.listen_client_urls, self.client_cert_auth)
+        self._check_tls('peer-', self.listen_peer_urls, self.peer_client_cert_auth)
+        if any(map(is_secure, self.listen_metrics_urls)):
+            raise ValueError('--listen-metrics-urls supports only http')
+        if len(set(map(is_secure, self.listen_peer_urls))) > 1:
+            raise ValueError('--listen-peer-urls must be all http or all https')
+        if not self.advertise_client_urls and any(map(_is_wildcard, self.listen_client_urls)):
+            raise ValueError('--advertise-client-urls is needed when --listen-client-urls names every address')
+        if self.election_timeout and self.heartbeat_interval and self.election_timeout < 5 * self.heartbeat_interval:
+            raise ValueError('--election-timeout must be at least 5 times --heartbeat-interval')
+        if ',' in self.log_outputs:
+            raise ValueError('--log-outputs supports only one target')
+        self._compaction()
+        return self
+
+    def _check_tls(self, side: str, urls: Urls, verify: bool) -> None:
+        cert, key, ca, auto = (
+            getattr(self, f'{side}{name}'.replace('-', '_'))
+            for name in ('cert_file', 'key_file', 'trusted_ca_file', 'auto_tls')
+        )
+        if bool(cert) != bool(key):
+            raise ValueError(f'--{side}cert-file and --{side}key-file go together')
+        if any(map(is_secure, urls)):
+            if not cert and not auto:
+                raise ValueError(f'an https URL needs --{side}cert-file and --{side}key-file, or --{side}auto-tls')
+            if not ca and (verify or (side and cert)):
+                raise ValueError(f'--{side}trusted-ca-file is needed to verify certificates')
+        elif cert or ca or auto or verify:
+            raise ValueError(f'TLS flags are given, but --listen-{side or "client-"}urls has no https URL')
+
+    @property
+    def directory(self) -> Path:
+        return self.data_dir or Path(f'{self.name}.etcd')
+
+    @property
+    def client_urls(self) -> Urls:
+        return tuple(sorted(self.advertise_client_urls or self.listen_client_urls))
+
+    def first_members(self) -> dict[str, Urls]:
+        """The peer URLs of each member of `--initial-cluster`, this one included. Raises ValueError."""
+        own = self.initial_advertise_peer_urls
+        if not self.initial_cluster:
+            local = (url.replace('0.0.0.0', 'localhost') if _is_wildcard(url) else url for url in self.listen_peer_urls)  # noqa: S104
+            return {self.name: tuple(sorted(own or local))}
+        members: dict[str, Urls] = {}
+        for pair in filter(None, map(str.strip, self.initial_cluster.split(','))):
+            name, equals, url = pair.partition('=')
+            if not equals:
+                raise ValueError(f'--initial-cluster: {pair!r} is not NAME=URL')
+            if any(url in urls for urls in members.values()):
+                raise ValueError(f'--initial-cluster has {url} twice')
+            members[name] = tuple(sorted((*members.get(name, ()), check_url(url))))
+        if self.name not in members:
+            raise ValueError(f'--initial-cluster has no member with the --name {self.name}')
+        if own and _plain(own) != _plain(members[self.name]):
+            raise ValueError(f'--initial-cluster gives {self.name} other URLs than --initial-advertise-peer-urls')
+        return members
+
+    def tuning(self) -> dict[str, Any]:
+        """The fields of `StoreConfig` that do not depend on the member's identity."""
+        heartbeat = self.heartbeat_interval or min(50, (self.election_timeout or 300) // 5)
+        election = self.election_timeout or 6 * heartbeat
+        tick = max(5, math.gcd(heartbeat, TICK_MS))
+        quota = self.quota_backend_bytes or 2 << 30
+        return {
+            'log_level': self.log_level,
+            'http': next(map(listening_address, self.listen_metrics_urls), None),
+            'tick_ms': tick,
+            'heartbeat_ticks': heartbeat // tick,
+            'election_ticks': election // tick,
+            'request_timeout_s': 5 + 2 * election / 1000,
+            'quota_mb': max(0, math.ceil(quota / (1 << 20))),
+            'hash_check_s': math.ceil(self.corrupt_check_time),
+            'log_keep_entries': self.snapshot_count // 2,
+            'compact_step': 1,
+            'watch_progress_s': self.watch_progress_notify_interval,
+            'max_request_bytes': self.max_request_bytes,
+            'max_concurrent_streams': self.max_concurrent_streams,
+            'gateway': self.enable_grpc_gateway,
+            'cors': list(self.cors),
+            'host_whitelist': list(self.host_whitelist),
+            'auth_token_ttl_s': self.auth_token_ttl,
+            'bcrypt_cost': self.bcrypt_cost,
+            'certificate_users': self.client_cert_auth,
+            'pprof': self.enable_pprof,
+            **self._compaction(),
+        }
+
+    def _compaction(self) -> dict[str, int]:
+        text = self.auto_compaction_retention
+        if self.auto_compaction_mode == 'revision':
+            if not text.isdecimal():
+                raise ValueError('--auto-compaction-retention must be a number of revisions')
+            return {'compact_age_s': 0, 'compact_count': int(text)}
+        try:
+            seconds = 3600 * int(text) if text.isdecimal() else _seconds(text)
+        except ValueError:
+            seconds = -1
+        if seconds < 0:
+            raise ValueError('--auto-compaction-retention must be hours, or a duration such as 5m')
+        return {'compact_age_s': math.ceil(seconds), 'compact_count': 0}
+
+
+def listening_address(url: str) -> str:
+    """The `HOST:PORT` to bind. `localhost` is IPv4 alone, as in Go: a container may lack `::1`."""
+    return address_of(_plain([url])[0])
+
+
+def _plain(urls: Iterable[str]) -> list[str]:
+    return sorted(url.replace('//localhost:', '//127.0.0.1:') for url in urls)
+
+
+def _is_wildcard(url: str) -> bool:
+    return split_address(address_of(url))[0] in _ANY_HOST
