@@ -335,11 +335,14 @@ class Plan:
         lay = self._layout
         return {lay.member(n): lay.address('store', n) for n in range(1, lay.stores + 1)}
 
+    def store_credentials(self) -> tuple[Path, Path, Path]:
+        """The files of the store's authority, and of its clients' certificate and key."""
+        return self._store_authority.file, *self._store_authority.ensure(STORE_CLIENT)
+
     def store_url(self) -> str:
         """The storage URL of the built-in store."""
         members = map(join, self.members().values())
-        store_certificate, store_key = self._store_authority.ensure(STORE_CLIENT)
-        credentials = {'ca': self._store_authority.file, 'cert': store_certificate, 'key': store_key}
+        credentials = dict(zip(('ca', 'cert', 'key'), self.store_credentials(), strict=True))
         return f'kstore://{",".join(members)}?{urlencode(credentials)}'
 
     def _storage_url(self) -> str:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 from pathlib import Path
 
 import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.layout import ClusterError
+from kctl.local.layout import ClusterError, join
 from kctl.verbs.lib.clusters import DATA_DIR, SHOWN_DATA_DIR, loaded, one_line_errors
 from kctl.verbs.lib.suggestions import Commands
 
@@ -18,7 +19,7 @@ BUILTIN = 'builtin'
 
 @click.group('store', cls=Commands)
 def command() -> None:
-    """Show the cluster's store, or move its objects to etcd and back."""
+    """Show the cluster's store, point etcdctl at it, or move its objects to etcd and back."""
 
 
 @command.command()
@@ -35,6 +36,28 @@ def status(data_dir: Path) -> None:
     print(f'The cluster uses {external_store.shown(layout.storage)}.')
     if layout.storage.startswith(external_store.SCHEME):
         print(asyncio.run(external_store.describe(layout.storage, env)))
+
+
+@command.command('env')
+@SHOWN_DATA_DIR
+@click.option('--member', type=click.IntRange(1), default=1, metavar='N', help='The member store-N of this machine.')
+@one_line_errors
+def variables(data_dir: Path, member: int) -> None:
+    """Print the variables that point etcdctl at the built-in store: eval "$(kctl store env)"."""
+    with imports.quickly():
+        from kctl.local import external_store  # noqa: PLC0415
+        from kctl.machines.plan import plan_of, require_server  # noqa: PLC0415
+
+    env = Env.real()
+    require_server(layout := loaded(data_dir, env))
+    if layout.storage:
+        raise ClusterError(f'The cluster uses {external_store.shown(layout.storage)}, not the built-in store.')
+    if member > layout.stores:
+        raise ClusterError(f'This machine has no store-{member}.')
+    ca, cert, key = plan_of(layout, env).store_credentials()
+    endpoint = f'https://{join(layout.address("store", member))}'
+    for name, value in {'ENDPOINTS': endpoint, 'CACERT': ca, 'CERT': cert, 'KEY': key}.items():
+        print(f'export ETCDCTL_{name}={shlex.quote(str(value))}')
 
 
 @command.command()

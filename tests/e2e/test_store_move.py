@@ -64,6 +64,11 @@ def test_moving_the_store_loses_no_write_and_restarts_no_pod(urls, new_cluster):
         more_writes()
         cluster.kctl('store', 'move', '--to', 'builtin', *where)
         more_writes()
+        variables = cluster.kctl('store', 'env', *where).stdout
+        listing = (
+            f'{variables}etcdctl --dial-timeout=60s --command-timeout=60s get --keys-only /registry/secrets/default/s'
+        )
+        assert cluster.run('sh', '-c', listing).stdout.startswith('/registry/secrets/default/s\n')
         onward = ('store', 'move', '--to', urls[1], *where)
         assert (
             cluster.run(sys.executable, '-c', KILLED_BEFORE_THE_SWITCH, *onward, check=False).returncode
