@@ -1,0 +1,1 @@
+"""Other projects' clients of etcd, unmodified, on three members of the store whose leader is killed."""
