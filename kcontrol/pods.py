@@ -119,5 +119,7 @@ async def _all(calls: Sequence[Callable[[], Awaitable[None]]]) -> list[ApiError]
         except ApiError as e:
             errors.append(e)
 
-    await asyncio.gather(*(one(call) for call in calls))
+    # Without `return_exceptions`, a write that fails at the moment of a cancellation would hide it.
+    for other in filter(None, await asyncio.gather(*map(one, calls), return_exceptions=True)):
+        raise other
     return errors

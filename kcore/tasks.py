@@ -22,6 +22,8 @@ T = TypeVar('T')
 log = structlog.get_logger('kcore.tasks')
 
 EXIT_DAMAGED = os.EX_DATAERR
+CANCEL_AGAIN_S = 30.0
+"""A supervised task that still runs this long after its cancellation is cancelled again."""
 
 
 class BadSetting(Exception):
@@ -36,10 +38,28 @@ class Died(Exception):
     """An essential task ended; the process must end too."""
 
 
+async def _supervised(name: str, coro: Coroutine[Any, Any, object]) -> None:
+    """Await `coro` in a task of its own, so that a cancellation cannot get lost in it.
+
+    An error in a clean-up, a TaskGroup or a `gather` takes the place of a cancellation. A loop that survives errors
+    would then run for ever.
+    """
+    task = start_detached(name, coro)
+    try:
+        await asyncio.wait({task})
+    except asyncio.CancelledError:
+        while task.cancel():
+            with contextlib.suppress(asyncio.CancelledError):  # a further request is passed on at once
+                await asyncio.wait({task}, timeout=CANCEL_AGAIN_S)
+        task.result()
+        raise
+    task.result()
+
+
 async def essential(name: str, coro: Coroutine[Any, Any, object]) -> NoReturn:
     """Run for ever. Raises Died when `coro` raises or returns, which a TaskGroup turns into a shutdown."""
     try:
-        await coro
+        await _supervised(name, coro)
     except Exception as e:
         raise Died(f'{name}: {e}') from e
     raise Died(f'{name} returned')
@@ -56,8 +76,7 @@ async def restarting(name: str, start: Callable[[], Awaitable[object]], backoff:
             log.warning('task failed', task=name, err=f'{type(e).__name__}: {e}', exc_info=backoff.attempts == 0)
 
     while True:
-        async with asyncio.TaskGroup() as group:  # in this task, an error in a clean-up would replace the cancellation
-            group.create_task(attempt(), name=name)
+        await _supervised(name, attempt())
         await asyncio.sleep(backoff.next())
 
 

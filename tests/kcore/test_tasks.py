@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import random
 import signal
 
 import pytest
 
+from kcore import tasks
 from kcore.backoff import Backoff
 from kcore.tasks import Died, causes, essential, leaves, restarting, stop, until_signalled
 
@@ -134,3 +136,24 @@ async def test_a_restarting_task_that_fails_while_it_is_cancelled_does_not_start
     await running.wait()
     await stop(task)
     assert runs == 1
+
+
+@pytest.mark.parametrize('is_essential', [True, False])
+async def test_a_task_that_has_lost_its_cancellation_gets_another(monkeypatch, is_essential) -> None:
+    monkeypatch.setattr(tasks, 'CANCEL_AGAIN_S', 0.001)
+    running, cancellations = asyncio.Event(), 0
+
+    async def deaf_once() -> None:
+        nonlocal cancellations
+        running.set()
+        while cancellations < 2:
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            cancellations += 1
+
+    backoff = Backoff(0.001, 0.001, random.Random(1))
+    task = asyncio.create_task(essential('t', deaf_once()) if is_essential else restarting('t', deaf_once, backoff))
+    await running.wait()
+    task.cancel()
+    assert (await asyncio.wait({task}, timeout=10))[0] == {task}
+    assert task.cancelled()
