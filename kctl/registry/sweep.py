@@ -2,11 +2,13 @@
 
 A manifest stays while it has a tag, if it was pushed by digest alone, and while it belongs to one that stays. Pods may
 name an image by digest after its tag has moved on, as ko makes them do, so the latest of those stay too.
+Tilt makes a tag for each edit and deletes none, so its tags count as ones that have moved on.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -18,6 +20,7 @@ GRACE_S = 3600.0
 """What was written or asked for this recently stays, because a push may be under way."""
 UNTAGGED_MAX = 10
 """Manifests of a repository that stay after they have lost their tag. A Deployment keeps as many revisions."""
+_TILTS_TAG = re.compile(r'tilt-(build-\d+|[0-9a-f]{16})')
 
 
 async def sweep(storage: Storage) -> int:
@@ -43,11 +46,12 @@ def _sweep_repository(storage: Storage, name: str) -> None:
     found = {stored.document.digest: stored for stored in storage.manifests(name)}
     ages = {digest: age_s(files.entry(name, digest)) for digest in found}
     tags = {tag: digest for tag in storage.tags(name) if (digest := files.digest(name, tag)) in found}
-    tagged = set(tags.values())
+    tagged = {digest for tag, digest in tags.items() if not _TILTS_TAG.fullmatch(tag)}
     untagged = sorted((d for d in found.keys() - tagged if found[d].kind == 'tagged'), key=ages.__getitem__)
     others = (digest for digest, stored in found.items() if stored.kind == 'named' or ages[digest] < GRACE_S)
     kept = _with_parts((*tagged, *untagged[:UNTAGGED_MAX], *others), found)
-    needed = {files.tag(name, tag) for tag in tags} | {files.entry(name, digest) for digest in kept}
+    needed = {files.tag(name, tag) for tag, digest in tags.items() if digest in kept}
+    needed |= {files.entry(name, digest) for digest in kept}
     needed |= {files.link(name, blob.digest) for digest in kept for blob in found[digest].document.blobs}
     folders = [files.repository(name) / kind for kind in ('tags', 'manifests', 'blobs')]
     for path in (folder / file for folder in folders for file in disk.listdir(folder)):

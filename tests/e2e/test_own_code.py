@@ -1,48 +1,51 @@
-"""The cluster's own registry on real processes."""
+"""docs/own-code.md, typed as the page shows it, and the cluster's registry on real processes."""
 
 from __future__ import annotations
 
 import json
-import urllib.request
+import re
 
 import pytest
 
-from tests.e2e.conftest import PRIVATE
-from tests.registry.content import Content, Entry
+from tests.e2e.conftest import ROOT
+from tests.manual.pages import blocks
+from tests.manual.shell import replay
+from tests.registry.content import tar
 from tests.registry.recipes import shell
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('userns', 'minutes')]
-ANNOUNCEMENT = ('configmap', 'local-registry-hosting', '--namespace=kube-public')
+PAGE = (ROOT / 'docs' / 'own-code.md').read_text()
 
 
-def push(host, word):
-    """Push `words:1`, which prints a word."""
-    content, opener = Content(), urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    content.image('words', '1', [shell()[0][0], [Entry('word', word.encode())]], config={'Cmd': ['/bin/cat', '/word']})
-    media_type, manifest = content.manifests['words', '1']
-    blobs = [('POST', f'blobs/uploads/?digest={digest}', data) for digest, data in content.blobs.items()]
-    for method, path, data in (*blobs, ('PUT', 'manifests/1', manifest)):
-        url = f'http://{host}/v2/words/{path}'
-        opener.open(urllib.request.Request(url, data, {'Content-Type': media_type}, method=method)).close()
+def test_the_page_works_and_a_push_reaches_the_next_pod_of_a_tenant_also_on_a_later_node(new_cluster, tmp_path):
+    def typed(command):
+        return cluster.run('bash', '-c', f'cd {project}\n{command}').stdout
 
-
-def test_a_push_reaches_the_next_pod_of_a_tenant_also_on_a_later_node(new_cluster):
     def output(name, policy, node):
-        container = {'name': 'c', 'image': f'{host}/words:1', 'imagePullPolicy': policy}
+        container = {'name': 'c', 'image': f'{host}/app', 'imagePullPolicy': policy}
         spec = {'containers': [container], 'nodeName': node, 'restartPolicy': 'Never'}
         pod = {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name}, 'spec': spec}
         cluster.kubectl('create', '-f', '-', stdin=json.dumps(pod))
         cluster.kubectl('wait', f'pod/{name}', '--for=jsonpath={.status.phase}=Succeeded', '--timeout=80s')
         return cluster.kubectl('logs', name).stdout
 
-    cluster = new_cluster()
-    host = f'localhost:{cluster.port_base + 15}'
-    cluster.up('--stores=1', '--nodes=1', '--registry', *PRIVATE)
-    assert cluster.get(*ANNOUNCEMENT)['data'] == {'localRegistryHosting.v1': f'host: "{host}"\n'}
+    cluster, project = new_cluster(), tmp_path / 'shop'
+    cluster.data, host = project / '.kubeling', f'localhost:{cluster.port_base + 15}'
+    cluster.settings |= {'PYTHONPATH': str(ROOT), 'HTTPS_PROXY': f'http://{host}'}  # no FROM can reach Docker Hub
+    cluster.data.mkdir(parents=True)
+    options = {'port-base': cluster.port_base, 'stores': 1, 'nodes': 1, 'pod-network': 'private'}
+    (cluster.data / 'kubeling.yaml').write_text(json.dumps(options))
+    (project / 'Dockerfile').write_text(blocks(PAGE, 'dockerfile')[0])
+    (tmp_path / 'base').mkdir()
+    (tmp_path / 'base' / 'files.tar').write_bytes(tar(shell()[0][0]))
+    (tmp_path / 'base' / 'Dockerfile').write_text('FROM scratch\nADD files.tar /\n')
+    typed('kctl image build --no-load -t busybox ../base')
+    replay(PAGE.replace('localhost:6455', host), typed)
+
+    [tilts_command] = re.findall(r"'(kctl image build .*?)'", blocks(PAGE, 'starlark')[0])
+    typed(f'echo again > name.txt; export EXPECTED_REF={host}/app; {tilts_command}')
     cluster.kubectl('label', 'namespace', 'default', 'pod-security.kubernetes.io/enforce=baseline')
-    for word, policy in (('one', 'Never'), ('two', 'IfNotPresent')):
-        push(host, word)
-        assert output(word, policy, 'node-1') == word
+    assert output('changed', 'IfNotPresent', 'node-1') == 'Hello, again\n'
     cluster.down()
     cluster.up('--nodes=2')
-    assert output('later', 'Always', 'node-2') == 'two'
+    assert output('later', 'Never', 'node-2') == 'Hello, again\n'

@@ -230,6 +230,15 @@ async def test_the_sweep_keeps_what_has_a_name_with_its_parts_and_the_latest_unt
     assert [path.name for path in served.storage.files.root.rglob('*') if path.is_file()] == ['version']
 
 
+async def test_the_sweep_keeps_only_the_latest_tags_of_tilt(served, monkeypatch):
+    monkeypatch.setattr(sweep, 'UNTAGGED_MAX', 1)
+    for tag in ('tilt-mine', 'tilt-build-1', 'tilt-0123456789abcdef', 'tilt-build-2'):
+        await served.image('app', tag, tag)
+        served.env.clock.ahead_s += sweep.GRACE_S
+    await sweep.sweep(served.storage)
+    assert served.storage.tags('app') == ['tilt-build-2', 'tilt-mine']
+
+
 async def test_an_old_blob_that_a_client_has_just_found_outlives_the_sweep(served):
     document = await served.manifest('app', 'one')
     served.env.clock.ahead_s += sweep.GRACE_S

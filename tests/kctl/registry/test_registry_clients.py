@@ -17,7 +17,7 @@ from knode.images.registry.installer import Installer
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError
 from tests.registry.archives import oci_layout
-from tests.registry.content import Content, Entry, tar
+from tests.registry.content import Content, Entry
 
 
 def node(served, name='node-1'):
@@ -78,9 +78,11 @@ async def test_skopeo_pushes_mounts_pulls_lists_and_deletes(served, tmp_path, mo
     monkeypatch.setattr(served.uploads, 'begin', begin)
     content, host = Content(), f'localhost:{served.port}'
     images = {f'linux/{a}': content.image('a', '', [[Entry(a)]], architecture=a) for a in ('amd64', 'arm64')}
-    (tmp_path / 'in.tar').write_bytes(tar(oci_layout(content, top := content.index('a', '', images), {})))
+    (tmp_path / 'in' / 'blobs' / 'sha256').mkdir(parents=True)
+    for file in oci_layout(content, top := content.index('a', '', images), {}):
+        (tmp_path / 'in' / file.name).write_bytes(file.data)
     (tmp_path / 'registries.conf').write_text(f'[[registry]]\nlocation = "{host}"\ninsecure = true\n')
-    await skopeo('copy', '--all', f'oci-archive:{tmp_path}/in.tar', f'docker://{host}/one:1')
+    await skopeo('copy', '--all', f'oci:{tmp_path}/in', f'docker://{host}/one:1')
     await skopeo('copy', '--all', f'docker://{host}/one:1', f'docker://{host}/team/two:2')
     assert (made.count(('team/two', 'blobs')), uploaded.count('team/two')) == (4, 2)  # both layers are mounted
     await skopeo('copy', '--all', f'docker://{host}/team/two:2', f'oci:{tmp_path}/out')
