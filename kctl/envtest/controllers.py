@@ -44,12 +44,13 @@ class Controllers:
             changes |= {'addons': True, 'disable_addons': tuple(name for name in addons.names() if name != 'storage')}
         self.api = api.model_copy(update=changes)
         """The settings of the server, which now trusts them."""
-        self._manager = ControlConfig(
-            kubeconfig=credentials(MANAGER), scheduler_kubeconfig=credentials(SCHEDULER), identity='envtest',
-            controllers=COLLECTORS if switch == 'gc' else ('*',), scheduler=pods, cluster_cidr=CLUSTER_CIDR,
-            cluster_signing_cert_file=authority.file, cluster_signing_key_file=folder / 'ca.key',
-        )  # fmt: skip
-        self._fleet = FleetConfig(kubeconfig=credentials(SIMULATOR), nodes=NODES, pods=PODS_PER_NODE) if pods else None
+        control: dict[str, Any] = {
+            'kubeconfig': credentials(MANAGER), 'scheduler_kubeconfig': credentials(SCHEDULER), 'identity': 'envtest',
+            'controllers': COLLECTORS if switch == 'gc' else ('*',), 'scheduler': pods, 'cluster_cidr': CLUSTER_CIDR,
+            'cluster_signing_cert_file': authority.file, 'cluster_signing_key_file': folder / 'ca.key',
+        }  # fmt: skip
+        fleet: dict[str, Any] = {'kubeconfig': credentials(SIMULATOR), 'nodes': NODES, 'pods': PODS_PER_NODE}
+        self._manager, self._fleet = ControlConfig(**control), FleetConfig(**fleet) if pods else None
 
     async def run_with_server(self, config: ApiConfig, env: Env, ready: Ready) -> None:
         """Run until cancelled. The controllers stop first, because they need the server to give up their leases."""

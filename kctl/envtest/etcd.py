@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+from typing import Any
 
 from kcore import process
 from kctl.envtest.flags import Flags
@@ -14,6 +14,6 @@ HARMLESS = ('advertise-client-urls', 'listen-peer-urls', 'unsafe-no-fsync')
 
 
 def main(flags: Flags, warn: Warn) -> int:
-    config = StoreConfig(listen=flags.address('listen-client-urls'), data_dir=Path(flags.one('data-dir')))
+    settings: dict[str, Any] = {'listen': flags.address('listen-client-urls'), 'data_dir': flags.one('data-dir')}
     flags.warn_of_rest(HARMLESS, warn)
-    return process.main('etcd', server.run, config)
+    return process.main('etcd', server.run, StoreConfig(**settings))

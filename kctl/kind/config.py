@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
+import yaml
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 from pydantic.alias_generators import to_camel
 
@@ -13,8 +14,13 @@ from kctl.local.layout import NODES_MAX, ClusterError
 BYTES_MAX = 1 << 20
 CONTROL_PLANE = 'control-plane'
 
-Text = Annotated[str, BeforeValidator(lambda v: str(v).lower() if isinstance(v, bool | int | float) else v)]
-"""Go's YAML reads `true` and `1` into a field of text as they are written."""
+
+class _Loader(yaml.SafeLoader):
+    """Leaves scalars as text, for the fields to convert. As in kind, a label `on: 1.10` stays as it is written."""
+
+    def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> str:
+        tag: str = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        return self.DEFAULT_SCALAR_TAG if kind is yaml.ScalarNode and not tag.endswith((':null', ':merge')) else tag
 
 
 class _Part(BaseModel):
@@ -36,31 +42,31 @@ class Mount(_Part):
 
 class PortMapping(_Part):
     container_port: int = Field(ge=1, le=65535)
-    host_port: int = Field(0, ge=-1, le=65535)
+    host_port: int = Field(default=0, ge=-1, le=65535)
     listen_address: str = ''
     protocol: Annotated[Literal['TCP', 'UDP', 'SCTP'], BeforeValidator(lambda v: str(v).upper())] = 'TCP'
 
 
 class _Patched(_Part):
     kubeadm_config_patches: list[str] = []
-    kubeadm_json_patches: list[Any] = Field([], alias='kubeadmConfigPatchesJSON6902')
+    kubeadm_json_patches: list[Any] = Field(default=[], alias='kubeadmConfigPatchesJSON6902')
 
 
 class Node(_Patched):
     role: Literal['control-plane', 'worker'] = 'control-plane'
     image: str = ''
-    labels: dict[str, Text] = {}
+    labels: dict[str, str] = {}
     extra_mounts: list[Mount] = []
     extra_port_mappings: list[PortMapping] = []
 
 
 class Networking(_Part):
     ip_family: Literal['ipv4', 'ipv6', 'dual'] = 'ipv4'
-    api_server_port: int = Field(0, ge=-1, le=65535)
+    api_server_port: int = Field(default=0, ge=-1, le=65535)
     api_server_address: str = '127.0.0.1'
     pod_subnet: str = ''
     service_subnet: str = ''
-    disable_default_cni: bool = Field(False, alias='disableDefaultCNI')
+    disable_default_cni: bool = Field(default=False, alias='disableDefaultCNI')
     kube_proxy_mode: Literal['iptables', 'ipvs', 'nftables', 'none'] = 'iptables'
     dns_search: list[str] | None = None
 
@@ -68,13 +74,13 @@ class Networking(_Part):
 class Config(_Patched):
     kind: Literal['Cluster']
     api_version: Literal['kind.x-k8s.io/v1alpha4']
-    name: Text = ''
-    nodes: list[Node] = Field([], max_length=NODES_MAX)
+    name: str = ''
+    nodes: list[Node] = Field(default=[], max_length=NODES_MAX)
     networking: Networking = Field(default_factory=Networking)
     feature_gates: dict[str, bool] = {}
-    runtime_config: dict[str, Text] = {}
+    runtime_config: dict[str, str] = {}
     containerd_config_patches: list[str] = []
-    containerd_json_patches: list[str] = Field([], alias='containerdConfigPatchesJSON6902')
+    containerd_json_patches: list[str] = Field(default=[], alias='containerdConfigPatchesJSON6902')
 
 
 DEFAULT = b'{"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}'
@@ -85,7 +91,7 @@ def parse(text: bytes, source: str) -> Config:
     if len(text) > BYTES_MAX:
         raise ClusterError(f'{source} is larger than {BYTES_MAX >> 20} MiB.')
     try:
-        document = goyaml.load(text)
+        document = yaml.load(text, _Loader)  # noqa: S506 — it is a SafeLoader
     except goyaml.ERRORS as e:
         raise ClusterError(f'{goyaml.complaint(e, source)}.') from None
     if not isinstance(document, dict):

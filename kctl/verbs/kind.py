@@ -76,8 +76,8 @@ INTERNAL = click.option('--internal', is_flag=True, hidden=True, expose_value=Fa
 
 
 class _Command(Verb):
-    def __init__(self, *args: Any, callback: Callable[..., Any], **options: Any) -> None:
-        super().__init__(*args, callback=one_line_errors(callback), **options)
+    def __init__(self, name: str, callback: Callable[..., Any], **options: Any) -> None:
+        super().__init__(name, callback=one_line_errors(callback), **options)
         EVERYWHERE(self)
 
 
@@ -149,8 +149,10 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     env = Env.real()
     require_outside()
     durations.seconds(wait)
-    text = sys.stdin.buffer.read(config.BYTES_MAX + 1) if source == '-' else source and files.read(Path(source))
-    read = config.parse(text if source else config.DEFAULT, 'standard input' if source == '-' else source)
+    if source == '-':
+        read = config.parse(sys.stdin.buffer.read(config.BYTES_MAX + 1), 'standard input')
+    else:
+        read = config.parse(files.read(Path(source)) if source else config.DEFAULT, source)
     name = name or os.environ.get(NAME_VARIABLE) or read.name or DEFAULT_NAME
     data, target, defaults = clusters.data_of(name), kubeconfig.target(file), _user_defaults(env)
     kubeconfig.check(target, data, env)

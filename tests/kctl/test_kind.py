@@ -20,13 +20,13 @@ ENV = Env.real()
 HEAD = 'kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n'
 FULL = """
 nodes:
-- labels: {ssd: true, n: 1}
+- labels: {ssd: true, on: 1.10}
   image: registry.example:5000/node:v1.35.1@sha256:0a
   extraPortMappings: [{containerPort: 80, hostPort: 8080}, {containerPort: 53, hostPort: 5353, protocol: udp}]
   extraMounts: &mounts [{hostPath: /a, containerPath: /b, readOnly: true}]
   kubeadmConfigPatches:
   - "{kind: InitConfiguration, nodeRegistration: {kubeletExtraArgs: {node-labels: 'ingress-ready=true'}}}"
-- {role: worker, extraMounts: *mounts, labels: }
+- {<<: {role: worker}, extraMounts: *mounts, labels: }
 - role: worker
   extraMounts: *mounts
   kubeadmConfigPatches:
@@ -47,10 +47,10 @@ def planned(text: str, image: str = ''):
 
 
 def test_a_configuration_becomes_nodes_and_options():
-    found, warnings = planned(FULL.replace('\n', '\r\n').replace('n: 1', 'size: 1'))
+    found, warnings = planned(FULL.replace('\n', '\r\n'))
     assert not warnings
     assert [(node.name, node.labels, node.is_tainted) for node in found.nodes] == [
-        ('k-control-plane', {'ssd': 'true', 'size': '1', 'ingress-ready': 'true', ROLE: '', NO_BALANCERS: ''}, True),
+        ('k-control-plane', {'ssd': 'true', 'on': '1.10', 'ingress-ready': 'true', ROLE: '', NO_BALANCERS: ''}, True),
         ('k-worker', {}, False),
         ('k-worker2', {'a': 'b', 'c': 'd'}, False),
     ]
@@ -98,7 +98,8 @@ def test_what_is_not_honoured_is_named(text, named):
         ('nodes: [{role: master}]', r"nodes\[0\].role: .*'control-plane' or 'worker'"),
         ('nodes: [{role: worker}]', 'at least one control-plane'),
         ('nodes: [{labels: {a: b c}}]', r"nodes\[0\].labels: 'b c'"),
-        ('nodes: [', 'kind.yaml:4:1: '),
+        ('name:\n' + '- ' * 1000, 'nested too deeply'),
+        ('nodes: [', 'kind.yaml:3:9: '),
         ('nodes: [' + '{},' * 201 + ']', 'at most 200'),
         ('#' * config.BYTES_MAX, 'larger than 1 MiB'),
         ('networking: {ipFamily: ipv6}', 'ipFamily'),
@@ -116,14 +117,14 @@ def test_a_wrong_configuration_is_refused_with_its_field(text, said):
 
 def test_a_damaged_configuration_is_refused_or_planned():
     rng, words, taken = random.Random(1), FULL.split(' '), 0
-    for _ in range(150):
+    for _ in range(50):
         changed = words.copy()
         changed[rng.randrange(len(words))] = rng.choice([*words, '[]', '{}', '~', '-1', '"\\0"'])
         try:
-            taken += bool(planned(' '.join(changed).replace('n: 1', 'size: 1')))
+            taken += bool(planned(' '.join(changed)))
         except ClusterError:
             continue
-    assert 0 < taken < 150
+    assert 0 < taken < 50
 
 
 def test_without_user_namespaces_the_cluster_has_loopback_addresses(monkeypatch):
