@@ -92,7 +92,7 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
         await _components(layout, reports, progress)
         async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
             await delete_surplus(client, layout.simulated_nodes, progress)
-            await announce(layout, client, env)
+            await announce(layout, client, env, progress.say)
             if 'controllers' in layout.without:
                 progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
             elif layout.nodes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import errno
+import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from functools import partial
@@ -29,8 +29,6 @@ log = structlog.get_logger('kctl.registry')
 
 SWEEP_S = 600.0
 SHUTDOWN_S = 1.0
-_NO_IPV6 = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, None)
-"""How a bind to ::1 fails on a machine without IPv6. asyncio's own error has no number."""
 
 
 class RegistryConfig(Config):
@@ -71,15 +69,21 @@ async def serving(env: Env, api: Api, port: int) -> AsyncIterator[None]:
     assert runner.server is not None
     async with AsyncExitStack() as stack:
         stack.push_async_callback(runner.cleanup)
-        for host in LOCALHOST:
+        for host in LOCALHOST if _has_ipv6() else LOCALHOST[:1]:
             try:
                 stack.enter_context(closing(await env.net.listen(partial(Guard, runner.server), host, port)))
             except OSError as e:
-                if ':' not in host or e.errno not in _NO_IPV6:
-                    raise BadSetting(f'--port: {e.strerror}') from e
+                raise BadSetting(f'--port: {e.strerror}') from e
         if not _knows_users(port):
             raise BadSetting('--port: the kernel does not name the users of connections; it lacks CONFIG_INET_DIAG')
         yield
+
+
+def _has_ipv6() -> bool:
+    with suppress(OSError), socket.socket(socket.AF_INET6) as probe:
+        probe.bind((LOCALHOST[1], 0))
+        return True
+    return False
 
 
 def _knows_users(port: int) -> bool:

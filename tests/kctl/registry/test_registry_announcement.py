@@ -16,13 +16,17 @@ from kctl.local.registry import announce
 @pytest.mark.kubeling
 async def test_the_announcement_follows_the_options_and_leaves_the_users_own_alone(cluster, tmp_path):
     async def announced(**options):
-        await announce(replace(Layout(tmp_path), **options), cluster.client, Env.real())
+        await announce(replace(Layout(tmp_path), **options), cluster.client, Env.real(), said.append)
         found = (await cluster.client.list(CONFIGMAPS, NAMESPACE)).items
         return [one['data'][KEY] for one in found if one['metadata']['name'] == NAME]
 
+    said = []
     (tmp_path / 'images' / 'registry').mkdir(parents=True)
     assert await announced(registry=True) == ['host: "localhost:6455"\n']
     assert await announced(registry=True, registry_port=5001) == ['host: "localhost:5001"\n']
     assert await announced() == await announced() == []
-    await cluster.client.create(CONFIGMAPS, {'metadata': {'name': NAME, 'namespace': NAMESPACE}, 'data': {KEY: 'own'}})
-    assert await announced() == ['own']
+    own = {'metadata': {'name': NAME, 'namespace': NAMESPACE}, 'data': {KEY: 'own'}, 'immutable': True}
+    await cluster.client.create(CONFIGMAPS, own)
+    assert (await announced(), said) == (['own'], [])
+    assert await announced(registry=True) == ['own']
+    assert 'was not updated' in said[0]
