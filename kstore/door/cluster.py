@@ -73,7 +73,6 @@ class Cluster:
 
     async def _list(self, call: Call, request: pb.MemberListRequest) -> pb.MemberListResponse:
         await (self._member.barrier.passed() if request.linearizable else catch_up(self._member))
-        self._member.fsm.auth.check_known(self._door.caller(call))
         return pb.MemberListResponse(**self._answer(self._members().values()))
 
     async def _add(self, call: Call, request: pb.MemberAddRequest) -> pb.MemberAddResponse:

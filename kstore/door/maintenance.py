@@ -56,7 +56,6 @@ class Maintenance:
         self._member.fsm.auth.check_root(self._door.caller(call))
 
     def _status(self, call: Call, request: pb.StatusRequest) -> pb.StatusResponse:
-        self._member.fsm.auth.check_known(self._door.caller(call))
         status = self._member.status()
         alarms = sorted(self._member.alarms.known())
         problems = [] if status['leader'] else [str(errors.NO_LEADER())]
@@ -138,7 +137,7 @@ class Maintenance:
 
     async def _hash(self, call: Call, request: pb.HashRequest) -> pb.HashResponse:
         found = await self._hash_kv(call, pb.HashKVRequest())
-        return pb.HashResponse(header=found.header, hash=found.hash)
+        return pb.HashResponse(header=found.header, hash=self._member.fsm.auth.checksum(found.hash))
 
     async def _hash_kv(self, call: Call, request: pb.HashKVRequest) -> pb.HashKVResponse:
         """The CRC-32C of the rows up to a revision. Of compacted rows, only those count that are current then."""

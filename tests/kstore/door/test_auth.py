@@ -159,6 +159,18 @@ SCRIPT: list[tuple[Any, ...]] = [
     ('zoë', 'Lease/LeaseTimeToLive', {'ID': 1, 'keys': True}, DENIED, None),
     ('zoë', 'Lease/LeaseLeases', {}, DENIED, None),
     ('zoë', 'Lock/Lock', {'name': b'f'}, DENIED, unknown('etcdserver: permission denied')),
+    # maintenance
+    ('zoë', 'Maintenance/Defragment', {}, DENIED, unknown('auth: permission denied')),
+    ('zoë', 'Maintenance/HashKV', {}, DENIED, unknown('auth: permission denied')),
+    ('zoë', 'Snapshot', {}, DENIED, unknown('auth: permission denied')),
+    ('zoë', 'Maintenance/MoveLeader', {'targetID': 9}, DENIED, None),
+    ('zoë', 'Maintenance/Alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE'}, DENIED, None),
+    ('zoë', 'Maintenance/Alarm', {}, OK),
+    ('', 'Maintenance/Alarm', {}, NOBODY, None),
+    ('zoë', 'Cluster/MemberAdd', {'peerURLs': ['http://127.0.0.1:1']}, DENIED),
+    ('zoë', 'Cluster/MemberRemove', {'ID': 9}, DENIED),
+    ('zoë', 'Cluster/MemberPromote', {'ID': 9}, DENIED),
+    ('zoë', 'Cluster/MemberUpdate', {'ID': 9, 'peerURLs': ['http://127.0.0.1:1']}, DENIED),
     # changes apply to tokens that exist
     ('root', 'RoleRevokePermission', {'role': 'app', 'key': b'w'}, OK),
     ('zoë', 'KV/Put', {'key': b'w'}, DENIED),
@@ -346,6 +358,18 @@ async def test_a_write_is_checked_against_the_accounts_at_the_time_that_it_is_ap
     assert (await _dated_hash(fsm.store, fsm.auth, 1))[1] != before[1]
 
 
+@simulated()
+async def test_the_hash_of_a_member_covers_its_accounts_and_the_hash_of_its_keys_does_not(store: Simulated):
+    client = await store.etcd()
+
+    async def hashes() -> list[int]:
+        return [(await client.call(f'Maintenance/{name}')).hash for name in ('Hash', 'HashKV')]
+
+    before = await hashes()
+    await client.call('Auth/RoleAdd', name='r')
+    assert [a == b for a, b in zip(before, await hashes(), strict=True)] == [False, True]
+
+
 async def test_requests_are_served_while_a_password_is_checked_and_a_flood_of_logins_is_refused(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
@@ -399,6 +423,12 @@ async def test_a_certificate_names_its_user_and_the_native_protocol_is_open_to_r
     await login(door['root'], 'app')
     with pytest.raises(GrpcError, match='permission denied'):
         await door['root'].call('KV/Put', key=b'/a')  # a token counts before the certificate
+
+
+async def test_the_members_and_their_status_need_no_login_because_etcdctl_asks_for_them_without_one(stores: Stores):
+    client = await (await stores(1, bcrypt_cost=4)).etcd(1)
+    await enable(client)
+    assert (await client.call('Maintenance/Status')).leader == (await client.call('Cluster/MemberList')).members[0].ID
 
 
 @contextlib.asynccontextmanager
