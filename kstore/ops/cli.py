@@ -30,6 +30,7 @@ from kstore.model import (
     SortOrder,
     SortTarget,
     Target,
+    TxnReply,
     WriteReply,
     prefix_end,
 )
@@ -129,7 +130,7 @@ async def txn(client: StoreClient, args: argparse.Namespace, out: Output) -> int
     return 0
 
 
-def _describe(result: WriteReply | DeleteReply | RangeReply) -> dict[str, Any]:
+def _describe(result: WriteReply | DeleteReply | RangeReply | TxnReply) -> dict[str, Any]:
     match result:
         case DeleteReply():
             return {'deleted': result.deleted}

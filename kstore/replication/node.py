@@ -325,27 +325,30 @@ class Node:
 
     def status(self) -> NodeStatus:
         """Role, term, indices and, on the leader, every peer's progress. Raises ProposalDropped before `run`."""
-        core = self._running()
-        peers = {}
-        if core.leading is not None:
-            for i, pr in core.leading.peers():
-                peers[i] = PeerStatus(pr.match, pr.next, pr.state.value, pr.active)
-        return NodeStatus(
-            id=core.id,
-            role=core.role.value,
-            term=core.term,
-            leader=core.leader,
-            commit=core.log.committed,
-            applied=self._fsm.applied_index,
-            last=core.log.last,
-            first=core.log.first,
-            conf=core.conf,
-            peers=peers,
-            log_full=self.writer.disk_full,
-            log_crowded=self.writer.wal.crowded,
-        )
+        return _status(self._running(), self._fsm.applied_index, self.writer)
 
     def _running(self) -> RaftCore:
         if self._core is None:
             raise ProposalDropped('this member is not running')
         return self._core
+
+
+def _status(core: RaftCore, applied: int, writer: LogWriter) -> NodeStatus:
+    peers = {}
+    if core.leading is not None:
+        for i, pr in core.leading.peers():
+            peers[i] = PeerStatus(pr.match, pr.next, pr.state.value, pr.active)
+    return NodeStatus(
+        id=core.id,
+        role=core.role.value,
+        term=core.term,
+        leader=core.leader,
+        commit=core.log.committed,
+        applied=applied,
+        last=core.log.last,
+        first=core.log.first,
+        conf=core.conf,
+        peers=peers,
+        log_full=writer.disk_full,
+        log_crowded=writer.wal.crowded,
+    )
