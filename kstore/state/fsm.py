@@ -117,7 +117,7 @@ class StoreFsm:
             if self.level == 1 and (command.action > _OF_LEVEL_1 or command.caller):
                 raise Outdated('the store did not accept this command yet: send it again')  # as in 0.2.0, unrecorded
             if command.client:
-                known = self.sessions.begin(command, index)
+                known = self.sessions.begin(command, index, self.level)
                 if known is not None:
                     return known
         except StoreError as e:

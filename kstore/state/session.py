@@ -69,9 +69,11 @@ class Sessions:
                 )
         self._dirty.clear()
 
-    def begin(self, command: Command, index: int) -> bytes | None:
+    def begin(self, command: Command, index: int, level: int) -> bytes | None:
         """The result of an earlier run of this request, or None: run it now and `record` its result.
 
+        A first try brings a forgotten session back, without its earlier results. From level 2 on, the requests before
+        that one are refused. Members of 0.2.0 would run them, perhaps for the second time.
         Raises SessionExpired, Overloaded.
         """
         client, sequence, acked = command.client, command.sequence, command.acked
@@ -79,7 +81,7 @@ class Sessions:
         if session is None:
             if command.retry:
                 raise SessionExpired('the outcome of the first try is unknown: its session has been forgotten')
-            session = self._sessions[client] = Session()
+            session = self._sessions[client] = Session(sequence if level > 1 else 0)
         else:
             self._sessions.move_to_end(client)
         session.last_index = index

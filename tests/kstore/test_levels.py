@@ -24,6 +24,7 @@ from kstore.errors import (
     NoSpace,
     Outdated,
     Refused,
+    SessionExpired,
     TooLarge,
 )
 from kstore.member.space import Space
@@ -130,6 +131,16 @@ def test_a_key_that_one_transaction_puts_and_deletes_has_the_version_before_it_a
     store = machine.fsm.store
     assert [unpack(store.previous(change))[1] for change in store.history(3, 4)] == [b'old', b'old']
     assert [store.range(RangeQuery(b'a', revision=revision)).total for revision in (2, 3)] == [1, 0]
+
+
+def test_a_session_that_was_forgotten_and_came_back_does_not_apply_an_earlier_write_again(
+    monkeypatch: pytest.MonkeyPatch,
+):
+    monkeypatch.setattr('kstore.state.session.SESSIONS_MAX', 1)
+    machine = raised()
+    for client, sequence in ((1, 1), (2, 1), (1, 2)):
+        assert machine.do(Action.PUT, b'a', b'', client=client, sequence=sequence, acked=1)[0] == 0
+    assert machine.do(Action.PUT, b'a', b'', client=1, sequence=1, acked=1, retry=True)[0] == SessionExpired.code
 
 
 def test_a_nested_put_needs_space():
