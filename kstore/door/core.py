@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from kcore import etcd
 from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
@@ -19,7 +18,6 @@ from kstore.member.tickets import answer_of
 from kstore.state.auth import ROOT
 from kstore.wire import cluster_id
 
-VERSION = etcd.VERSION
 Handler = Callable[..., Any]
 """Serves a method. A GrpcError or a StoreError that it raises ends the call.
 

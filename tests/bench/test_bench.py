@@ -67,7 +67,7 @@ def test_the_dashboard_benchmark_opens_a_list():
 
 
 @pytest.mark.needs('etcd')
-@pytest.mark.parametrize(('name', 'protocol'), [('watch', 'native'), ('lease', 'native')])
+@pytest.mark.parametrize(('name', 'protocol'), [('watch', 'etcd'), ('lease', 'native')])
 def test_a_comparison_names_peer_value_and_ratio(name: str, protocol: str):
     compared = [f for f in bench(name, '--vs', 'etcd', '--protocol', protocol) if 'peer' in f]
     assert compared

@@ -128,6 +128,21 @@ assert not {'google.protobuf', 'prometheus_client', 'aiohttp'} & sys.modules.key
     subprocess.run([sys.executable, '-c', program], check=True)
 
 
+async def test_an_alarm_fails_the_health_of_the_client_port_and_a_watch_shows_in_the_metrics(stores):
+    probes = f'127.0.0.1:{free_port()}'
+    store = await stores(1, http=probes)
+    etcd = await store.etcd()
+    watch = etcd.stream('Watch/Watch')
+    watch.send(create_request={'key': b'a'})
+    assert (await watch.read()).created
+    await etcd.call('Maintenance/Alarm', action='ACTIVATE', memberID=1, alarm='NOSPACE')
+    async with http(store.addresses[1]) as web:
+        assert (await web.get('/health')).json() == {'health': 'false', 'reason': 'ALARM NOSPACE'}
+        for url in ('/health?exclude=NOSPACE', '/readyz', f'http://{probes}/health'):
+            assert (await web.get(url)).status_code == 200
+        assert 'etcd_debugging_mvcc_watch_stream_total 1.0' in (await web.get('/metrics')).text
+
+
 @simulated()
 async def test_a_learner_and_a_member_with_wrong_contents_refuse_most_calls(store, monkeypatch):
     etcd = await store.etcd()
@@ -140,3 +155,4 @@ async def test_a_learner_and_a_member_with_wrong_contents_refuse_most_calls(stor
     store.member.verifier.corrupt = 'contents differ'
     with pytest.raises(GrpcError, match='corrupt cluster'):
         await etcd.call('KV/Range', key=b'a', serializable=True)
+    assert (await etcd.call('Maintenance/Status')).errors
