@@ -8,13 +8,17 @@ from __future__ import annotations
 
 import binascii
 import re
+from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
+import orjson
 from google.protobuf.descriptor import FieldDescriptor
 
 DEPTH_MAX = 100
 """The deepest nesting of messages, as in the library's decoder."""
+PIECE_BYTES = 32 * 1024
+"""A larger message is written in pieces."""
 _BYTES, _MESSAGE, _ENUM = FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_ENUM
 _LONG = frozenset({FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64})
 _GO_TYPES = {
@@ -33,16 +37,26 @@ class Malformed(ValueError):
 
 def to_json(message: Any) -> dict[str, Any]:
     """The fields that are set. Bytes are base64, and integers of 64 bits are strings."""
-    found: dict[str, Any] = {}
-    for field, value in message.ListFields():
-        kind = field.type
-        if kind in _LONG:  # none of them is repeated
-            found[field.name] = str(value)
-        elif _is_repeated(field):
-            found[field.name] = [_written(field, item) for item in value]
+    return {field.name: _value(field, value) for field, value in message.ListFields()}
+
+
+def pieces(message: Any) -> Iterator[bytes]:
+    """The text of `to_json`, for a caller that pauses between its pieces."""
+    if message.ByteSize() <= PIECE_BYTES:
+        yield orjson.dumps(to_json(message))
+        return
+    for n, (field, value) in enumerate(message.ListFields()):
+        yield b'%b"%b":' % (b',' if n else b'{', field.name.encode())
+        if field.type != _MESSAGE:
+            yield orjson.dumps(_value(field, value))
+        elif not _is_repeated(field):
+            yield from pieces(value)
         else:
-            found[field.name] = _written(field, value)
-    return found
+            for at, item in enumerate(value):
+                yield b',' if at else b'['
+                yield from pieces(item)
+            yield b']'
+    yield b'}'
 
 
 def from_json(message: Any, value: Any, depth: int = 0) -> None:
@@ -79,6 +93,12 @@ def _fields(descriptor: Any) -> dict[str, Any]:
 def _is_repeated(field: Any) -> bool:
     """Release 7 of the library has replaced `label`."""
     return bool(field.is_repeated if hasattr(field, 'is_repeated') else field.label == field.LABEL_REPEATED)
+
+
+def _value(field: Any, value: Any) -> Any:
+    if field.type in _LONG:  # none of them is repeated
+        return str(value)
+    return [_written(field, item) for item in value] if _is_repeated(field) else _written(field, value)
 
 
 def _written(field: Any, value: Any) -> Any:

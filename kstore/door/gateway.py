@@ -7,13 +7,14 @@ Source: the answers of etcd 3.5, and grpc-gateway's table of status codes.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from http import HTTPStatus
+from itertools import islice
 from typing import Any
 
 import orjson
 
-from kcore.etcd.jsonform import Malformed, from_json, to_json
+from kcore.etcd.jsonform import PIECE_BYTES, Malformed, from_json, pieces, to_json
 from kcore.etcd.methods import METHODS, Method
 from kcore.network.exchange import Exchange
 from kcore.network.grpc.calls import Call, Client
@@ -23,6 +24,8 @@ from kstore.door.pages import JSON, Page
 
 VALUES_MAX = 50_000
 """The most commas in one request, and the most quotes and braces in a request of a stream."""
+PIECES_AT_ONCE = 200
+"""The pieces of a large reply that become JSON in one event-loop iteration. Raft is served in between."""
 ROUTES = {method.route: method for method in METHODS.values()}
 ROUTES |= {f'kv/lease/{verb}': ROUTES[f'lease/{verb}'] for verb in ('revoke', 'timetolive', 'leases')}
 _STATUS = {
@@ -48,6 +51,30 @@ class JsonCall(Call):
         self._method, self._headers = method, headers
         self._has_begun = self._is_in_string = False
         self._scanned = self._depth = self._tokens = 0
+        self._converting = 0
+        """The size of a large reply, while it becomes JSON. The call has closed by then."""
+
+    def reply(self, message: bytes) -> None:
+        if len(message) <= PIECE_BYTES or self.is_closed or self._method.streams_responses:
+            super().reply(message)
+            return
+        self._converting = len(message)
+        self._client.unsent.add(self._converting)
+        self.end()
+        self._convert(pieces(self._method.response.FromString(message)), [])
+
+    def _convert(self, rest: Iterator[bytes], parts: list[bytes]) -> None:
+        if not self._exchange.is_closed:
+            if part := b''.join(islice(rest, PIECES_AT_ONCE)):
+                parts.append(part)
+                self._client.loop.call_soon(self._convert, rest, parts)
+                return
+            page = Page(200, b''.join(parts), JSON)
+            self._exchange.begin([*page.headers, *self._headers])
+            self._write(page.body)
+            self._exchange.end()
+        self._client.unsent.add(-self._converting)
+        self._client.wake()
 
     def _take(self) -> bytes | None:
         buffer = self._buffer
@@ -105,6 +132,8 @@ class JsonCall(Call):
         return self._part(200, {'result': response} if self._method.streams_responses else response)
 
     def _finish(self, error: GrpcError | None) -> None:
+        if self._converting:
+            return
         if error is not None and (self._method.streams_responses or not self._has_begun):
             status, text = _STATUS.get(error.code, 500), str(error).encode(errors='replace').decode()
             body: dict[str, Any] = {'error': text, 'code': error.code, 'message': text}

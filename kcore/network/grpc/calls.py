@@ -154,8 +154,8 @@ class Call(ABC):
         status = error if error is None or isinstance(error, GrpcError) else self._explain(error)
         self.code = Code.OK if status is None else status.code
         self._finish(status)
-        if not self._exchange.unsent:
-            self._exchange.reset()  # if the client is still sending
+        if not (self._exchange.unsent or self._exchange.is_received):
+            self._exchange.reset()  # the client need not send the rest
         self._close()
 
     def run(self, function: Callable[..., object], *arguments: Any) -> None:

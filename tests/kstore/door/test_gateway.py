@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 import random
@@ -18,6 +19,7 @@ from kcore.etcd.jsonform import from_json, to_json
 from kcore.etcd.methods import METHODS
 from kcore.network.grpc import calls
 from kcore.network.grpc.status import Code, GrpcError
+from kcore.network.http1 import Http1Connection
 from kcore.network.http2.fields import Head
 from kcore.network.http2.streams import Limits, Output, Stream
 from kstore.door.gateway import JsonCall
@@ -114,6 +116,31 @@ async def test_json_gets_the_answers_of_etcd_and_large_requests_its_refusals(add
             assert e.value.code == code
     finally:
         client.close()
+
+
+async def test_a_large_reply_becomes_json_in_many_turns_of_the_loop_and_counts_as_unsent():
+    kvs = [{'key': b'%d' % n, 'version': n} for n in range(3_000)] + [{'value': bytes(40_000)}]
+    reply = pb.TxnResponse(succeeded=True, responses=[{'response_put': {}}, {'response_range': {'kvs': kvs}}])
+
+    def serve(path: bytes, call: calls.Call) -> None:
+        call.on_message = lambda _: call.reply(reply.SerializeToString())
+
+    server, wire, turns = calls.Server(serve), Wire(), 0
+
+    class Connection(Http1Connection):
+        def on_request(self, exchange, head) -> None:
+            JsonCall(calls.Client(server, wire), exchange, head, METHODS['KV/Txn'], ()).start(b'')
+
+    (connection := Connection()).connection_made(wire)
+    connection.data_received(b'POST / HTTP/1.1\r\n\r\n')
+    while not wire.written:
+        assert server.unsent.used == reply.ByteSize()
+        await asyncio.sleep(0)
+        turns += 1
+    connection.connection_lost(None)
+    assert json.loads(wire.written.partition(b'\r\n\r\n')[2]) == to_json(reply)
+    assert turns > 10
+    assert server.unsent.used == 0
 
 
 def call_with(method: str, pieces: list[bytes]) -> tuple[list[bytes], Code | None]:
