@@ -19,7 +19,7 @@ from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
-from kstore.command import Action
+from kstore.command import Action, Caller
 from kstore.door import translation
 from kstore.door.core import Door, Handler
 from kstore.door.lease import Leases
@@ -78,17 +78,17 @@ class Concurrency:
 
     async def leader(self, call: Call, request: pb.LeaderRequest) -> pb.LeaderResponse:
         await self._door.up_to_date()
-        if (first := self._first(call, request.name)) is None:
+        if (first := self._first(self._door.caller(call), request.name)) is None:
             raise _failure('election: no leader')
         return pb.LeaderResponse(header=self._door.header(), kv=translation.key_value(first))
 
     async def observe(self, call: Call, request: pb.LeaderRequest) -> None:
         """Send the present leader, each value that it proclaims, and then the same for its successor."""
-        prefix = request.name + b'/'
+        prefix, caller = request.name + b'/', self._door.caller(call)
         await self._door.up_to_date()
         while True:
             await call.drain()
-            first, revision = self._first(call, request.name), self._member.store.revision
+            first, revision = self._first(caller, request.name), self._member.store.revision
             if first is not None:
                 kv = translation.key_value(first)
             else:
@@ -131,24 +131,27 @@ class Concurrency:
         caller = self._door.caller(call)
         try:
             await self._door.up_to_date()
-            while before := self._first(call, name, SortOrder.DESCEND, mine.create_revision - 1):
+            while before := self._first(caller, name, SortOrder.DESCEND, mine.create_revision - 1):
                 is_new = True  # a contender that was in the queue before gives up its place too
                 with self._tap(before.key, None, self._member.store.revision) as tap:
                     await tap.next()
                 await self._door.up_to_date()
         except (asyncio.CancelledError, StoreError):
             if is_new:
+                leave: translation.Transaction
                 leave = [_created(mine.key, mine.create_revision)], [[Do.DELETE, mine.key]], []
                 self._door.proposer.propose(Action.TXN, leave, lambda _: None, caller)  # or else it ends with its lease
             raise
         place = self._member.store.place(mine.key)
         return place is not None and place.create == mine.create_revision
 
-    def _first(self, call: Call, name: bytes, order: int = SortOrder.ASCEND, created_max: int = 0) -> KeyValue | None:
+    def _first(
+        self, caller: Caller | None, name: bytes, order: int = SortOrder.ASCEND, created_max: int = 0
+    ) -> KeyValue | None:
         """The oldest or the newest key of a queue, in the local state."""
         prefix = name + b'/'
         query = RangeQuery(prefix, prefix_end(prefix), 1, 0, 0, SortTarget.CREATE, order, max_create=created_max)
-        self._member.fsm.auth.check_read(self._door.caller(call), query.key, query.end)
+        self._member.fsm.auth.check_read(caller, query.key, query.end)
         kvs = self._member.store.range(query).kvs
         return KeyValue(*msgpack.unpackb(kvs[0])) if kvs else None
 

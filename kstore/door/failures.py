@@ -39,8 +39,6 @@ _DENIALS = {
 
 def status_of(error: Exception) -> GrpcError | None:
     """The status for a StoreError; None for any other exception."""
-    if isinstance(error, ours.BadRequest) and str(error).startswith('duplicate key'):
-        return errors.DUPLICATE_KEY()
     if known := _STATUS.get(type(error)):
         return known()
     if isinstance(error, ours.Denied) and str(error) in _DENIALS:

@@ -13,9 +13,9 @@ from kcore.network.grpc.calls import Call
 from kstore.command import Action
 from kstore.door import translation
 from kstore.door.core import Door, Handler
-from kstore.door.proposer import outcome
 from kstore.door.reader import Reader
 from kstore.door.results import Allowance, estimate
+from kstore.member.tickets import outcome
 from kstore.model import Do
 from kstore.mvcc import txn
 from kstore.wire import pack

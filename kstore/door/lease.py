@@ -10,8 +10,8 @@ from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kstore.command import Action
 from kstore.door.core import Door, Handler
-from kstore.door.proposer import outcome
 from kstore.errors import LeaseExists
+from kstore.member.tickets import outcome
 from kstore.mvcc.lease import TTL_S_MAX
 from kstore.wire import Op
 

@@ -10,15 +10,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-import msgpack
-
 from kcore.env import Env
 from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, too_large
-from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, SessionExpired, Timeout, from_wire
+from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, SessionExpired, Timeout
 from kstore.member.member import Member
 from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, Respond
 from kstore.state.session import SESSION_RESULTS_MAX
-from kstore.wire import Op, failure, split_result
+from kstore.wire import Op, failure
 
 WINDOW = SESSION_RESULTS_MAX // 2 - 1
 """How far a session's numbers may run ahead of its oldest unanswered write. Further writes get a new session."""
@@ -129,10 +127,3 @@ class Proposer:
                 self._hold(session, write)
             else:
                 write.respond(failure(NoLeader('no leader was elected in time')))
-
-
-def outcome(result: bytes) -> Any:
-    """The body of a packed result. Raises the StoreError that it holds."""
-    if result[0] != OK:
-        raise from_wire(*split_result(result))
-    return msgpack.unpackb(result[1:])  # a member has made it, so its arrays may have any length

@@ -15,7 +15,7 @@ from kstore.errors import Denied
 from kstore.model import NO_END, WatchFlag
 
 WATCHERS_MAX = 100_000
-"""The watchers of all streams of a member."""
+"""The watchers of all streams of a member. Each KiB of a watcher's keys counts as one more."""
 HELD_BYTES_MAX = 64 * 1024
 """The requests of one stream that may wait for a follower to catch up. More are served at its present revision."""
 NO_WATCH = -1
@@ -107,8 +107,8 @@ class WatchStream:
             return 'mvcc: watcher range is empty'
         if request.watch_id and request.watch_id in self._watchers:
             return 'mvcc: duplicate watch ID provided on the WatchStream'
-        if len(self._all) >= WATCHERS_MAX:
-            return f'etcdserver: this member has {WATCHERS_MAX} watchers, which is its limit'
+        if self._all.weight >= WATCHERS_MAX:
+            return f'etcdserver: this member has reached its limit of {WATCHERS_MAX} watchers'
         return ''
 
     def _cancel(self, watch_id: int) -> None:

@@ -152,6 +152,10 @@ class Watcher:
         self._watchers.remove(self)
 
 
+def _weight(scope: Scope) -> int:
+    return 1 + (len(scope.key) + len(scope.end or b'')) // 1024
+
+
 class Watchers:
     """All watchers of a door. Serves those that are behind, a slice of history in each event-loop iteration."""
 
@@ -163,11 +167,10 @@ class Watchers:
         """The watchers that are behind and whose client reads. The newest is served first, as it is least behind."""
         self._blocked: dict[Outlet, dict[Watcher, None]] = {}
         self._is_scheduled = False
+        self.weight = 0
+        """The number of watchers, and one more for each KiB of their keys."""
         self.hub.on_restart = self._restart
         door.slow_watchers = lambda: sum(bool(watcher.behind) for watcher in self._all)
-
-    def __len__(self) -> int:
-        return len(self._all)
 
     def scope(self, key: bytes, end: bytes | None, flags: int = 0) -> Scope:
         return Scope(key, end, flags, self._encoding)
@@ -176,6 +179,7 @@ class Watchers:
         self.hub.settle(watcher.scope)
         self._all[watcher] = None
         self.hub.watches += 1
+        self.weight += _weight(watcher.scope)
         return self.hub.join(watcher.scope, watcher)
 
     def remove(self, watcher: Watcher) -> None:
@@ -184,6 +188,7 @@ class Watchers:
             self._due.pop(watcher, None)
             self._blocked.get(watcher.outlet, {}).pop(watcher, None)
             self.hub.watches -= 1
+            self.weight -= _weight(watcher.scope)
             self.hub.leave(watcher.feed, watcher)
 
     def forget(self, outlet: Outlet) -> None:

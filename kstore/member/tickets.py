@@ -11,6 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
+import msgpack
+
 from kcore.env import Clock
 from kstore.command import Command
 from kstore.errors import Overloaded, StoreError, from_wire
@@ -31,10 +33,14 @@ async def answer_of(request: Callable[[Respond], None]) -> Any:
     """Make a request, and return the body of its result. Raises the StoreError that the result holds."""
     answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
     request(lambda result: None if answer.done() else answer.set_result(result))
-    code, body = split_result(await answer)
-    if code:
-        raise from_wire(code, body)
-    return body
+    return outcome(await answer)
+
+
+def outcome(result: bytes) -> Any:
+    """The body of a packed result. Raises the StoreError that it holds."""
+    if result[0]:
+        raise from_wire(*split_result(result))
+    return msgpack.unpackb(result[1:])  # a member has made it, so its arrays may have any length
 
 
 @dataclass(eq=False, slots=True)

@@ -9,8 +9,8 @@ Each listener costs a system call per frame, however many events the frame holds
 listeners therefore rests in proportion to their number, and sends the events of that time as one frame. An event
 that finds its feed rested leaves at once.
 
-To find the feeds of a key, the line of keys is cut at every start and end of a feed; each piece knows its feeds, so a
-look-up is one bisection however many feeds there are.
+To find the feeds of a key, the line of keys is cut at every start and end of a feed. The pieces are the leaves of a
+segment tree, so a look-up takes logarithmic time, and overlapping ranges need little memory.
 """
 
 from __future__ import annotations
@@ -120,7 +120,8 @@ class Hub:
         self._feeds: dict[Scope, Feed] = {}
         self._next_id = 1
         self._cuts: list[bytes] = []
-        self._pieces: list[list[Feed]] = []
+        self._tree: list[list[Feed]] = []
+        """Node n has the children 2n and 2n + 1, and holds feeds that cover both. The second half are the pieces."""
         self._exact: dict[bytes, list[Feed]] = {}
         self._ranges: dict[Feed, bytes] = {}
         """The feeds of more than one key, each with its end."""
@@ -168,10 +169,13 @@ class Hub:
     def feeds_of(self, key: bytes) -> Sequence[Feed]:
         if self._stale:
             self._rebuild()
-        exact = self._exact.get(key, ())
-        at = bisect_right(self._cuts, key) - 1
-        ranges = self._pieces[at] if at >= 0 else ()
-        return (*exact, *ranges) if exact else ranges
+        found, tree = [*self._exact.get(key, ())], self._tree
+        piece = bisect_right(self._cuts, key)
+        node = piece and len(self._cuts) + piece - 1
+        while node:
+            found += tree[node]
+            node >>= 1
+        return found
 
     def publish(self, changes: Sequence[Change], revision: int) -> None:
         """Give each feed its part of `changes` (whole revisions, in order)."""
@@ -261,11 +265,17 @@ class Hub:
     def _rebuild(self) -> None:
         self._stale = False
         self._cuts = sorted({feed.scope.key for feed in self._ranges} | (set(self._ranges.values()) - {NO_END}))
-        self._pieces = [[] for _ in self._cuts]
+        size = len(self._cuts)
+        self._tree = [[] for _ in range(2 * size)]
         for feed, end in self._ranges.items():
-            stop = len(self._cuts) if end == NO_END else bisect_left(self._cuts, end)
-            for piece in self._pieces[bisect_left(self._cuts, feed.scope.key) : stop]:
-                piece.append(feed)
+            low = size + bisect_left(self._cuts, feed.scope.key)
+            high = size + (size if end == NO_END else bisect_left(self._cuts, end))
+            while low < high:
+                if low & 1:
+                    self._tree[low].append(feed)
+                if high & 1:
+                    self._tree[high - 1].append(feed)
+                low, high = (low + 1) >> 1, high >> 1
 
 
 def feed_head(feed: int) -> bytes:

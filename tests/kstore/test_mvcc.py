@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from functools import partial
 from typing import Any
 
@@ -389,3 +390,16 @@ def test_history_is_read_in_slices_of_bytes_and_whole_revisions(store: Store, mo
     assert ([c.revision for c in found], last) == ([2, 3, 4], 4)
     found, last = Hub(store, lambda *_: None).history(Scope(b'/', b'0', 0), last + 1)
     assert ([c.revision for c in found], last) == ([5, 6], 6)
+
+
+def test_a_key_is_given_to_exactly_the_feeds_that_cover_it(store: Store):
+    rng, hub, feeds = random.Random(1), Hub(store, lambda *_: None), {}
+    keys = [bytes([n]) for n in range(12)]
+    for _ in range(300):
+        if feeds and rng.random() < 0.45:
+            hub.leave(feeds.pop(rng.choice(list(feeds))), None)
+        else:
+            scope = Scope(rng.choice(keys), rng.choice([None, None, *keys]), rng.randrange(2))
+            feeds[scope] = hub.join(scope, None)
+        for key in keys:
+            assert sorted(f.id for f in hub.feeds_of(key)) == sorted(f.id for s, f in feeds.items() if s.covers(key))

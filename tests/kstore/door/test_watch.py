@@ -100,6 +100,16 @@ async def test_progress_never_overtakes_events_nor_precedes_the_start_of_a_watch
     assert [(r.watch_id, revisions([r])) for r in await responses(early, 10.0)] == [(0, [5])]
 
 
+@simulated()
+async def test_a_watcher_that_has_read_history_does_not_get_it_again_from_a_resting_feed(store):
+    store.member.hub.rest_per_listener_s = store.member.hub.rest_s_max = 5.0
+    etcd, hub = await store.etcd(), store.member.hub
+    stream = await watching(etcd)
+    await put(etcd, 2)
+    hub.on_restart(2)
+    assert revisions(await responses(stream, 10.0)) == [2, 3]
+
+
 @simulated(watch_progress_s=5.0)
 async def test_only_an_idle_watch_that_asked_gets_progress_notifications(store):
     etcd = await store.etcd()
@@ -155,8 +165,8 @@ async def test_a_member_that_is_cut_off_ends_watches_that_need_a_leader_and_resu
 
 @simulated()
 async def test_a_watch_over_the_limit_is_refused_and_its_stream_goes_on(store, monkeypatch):
-    monkeypatch.setattr(watch, 'WATCHERS_MAX', 1)
-    stream = await watching(await store.etcd())
+    monkeypatch.setattr(watch, 'WATCHERS_MAX', 3)
+    stream = await watching(await store.etcd(), key=b'a' * 2048)
     stream.send(create_request={'key': b'a'})
     stream.send(cancel_request={'watch_id': 0})
     stream.send(create_request={'key': b'a'})
