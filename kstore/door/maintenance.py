@@ -24,13 +24,12 @@ from kstore.etcdfile import rows
 from kstore.etcdfile.bolt import Writer
 from kstore.member.backups import BACKUPS_MAX
 from kstore.member.tickets import answer_of
-from kstore.member.verify import SLICE_KEYS
 from kstore.model import NO_END, KeyValue, RangeQuery
 from kstore.state.transfer import Contents, read_out
 from kstore.wire import unpack
 
 CHUNK_BYTES = 32 * 1024
-"""The part of a snapshot that is made, and sent, in one iteration of the event loop."""
+"""The part of a snapshot or a hash that is made in one iteration of the event loop."""
 _ALARMS = {'NOSPACE': 1, 'CORRUPT': 2}
 
 
@@ -147,13 +146,15 @@ class Maintenance:
         with self._contents() as contents:
             revision, compacted = max(request.revision, 0) or contents.revision, contents.compacted
             is_empty = not store.page(NO_END, revision, 1)  # etcd then counts all that the compaction has left
-            crc, current_at = crc32c(0, b'key'), compacted if is_empty else revision
-            for n, version in enumerate(contents.versions, 1):
+            crc, current_at, unpaused = crc32c(0, b'key'), compacted if is_empty else revision, 0
+            for version in contents.versions:
                 if version.kv.mod_revision > revision:
                     break
+                row = b''.join(rows.version_row(version))
                 if version.kv.mod_revision > compacted or self._is_current(version.kv, current_at):
-                    crc = crc32c(crc, b''.join(rows.version_row(version)))
-                if n % SLICE_KEYS == 0:
+                    crc = crc32c(crc, row)
+                if (unpaused := unpaused + len(row)) >= CHUNK_BYTES:
+                    unpaused = 0
                     await asyncio.sleep(0)
         header = self._door.header(contents.revision)
         return pb.HashKVResponse(header=header, hash=crc, compact_revision=compacted or -1)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Iterable, Iterator
-from itertools import islice
+from itertools import islice, starmap
 from struct import Struct
 from typing import Any, BinaryIO
 
@@ -44,7 +44,7 @@ def buckets(contents: Contents) -> dict[bytes, Iterable[Row]]:
     return dict.fromkeys(_EMPTY, ()) | {
         b'key': map(version_row, contents.versions),
         b'meta': [(name, compacted) for name in _COMPACTED if contents.compacted],
-        b'lease': sorted(_lease_row(lease, ttl_s) for lease, ttl_s, _ in contents.leases),
+        b'lease': starmap(_lease_row, sorted((lease % (1 << 64), ttl_s) for lease, ttl_s, _ in contents.leases)),
         b'auth': [(b'authEnabled', bytes([auth.enabled])), (b'authRevision', max(auth.revision, 1).to_bytes(8, 'big'))],
         b'authUsers': sorted(_user_row(name.encode(), user) for name, user in auth.users.items()),
         b'authRoles': sorted(_role_row(name.encode(), role) for name, role in auth.roles.items()),
@@ -62,8 +62,7 @@ def version_row(version: Version) -> Row:
 
 def _lease_row(lease: int, ttl_s: int) -> Row:
     """The remaining time is left out: an etcd without checkpoints would renew the lease only to that."""
-    unsigned = lease % (1 << 64)
-    return unsigned.to_bytes(8, 'big'), protobuf.message((1, unsigned), (2, ttl_s))
+    return lease.to_bytes(8, 'big'), protobuf.message((1, lease), (2, ttl_s))
 
 
 def _user_row(name: bytes, user: User) -> Row:
@@ -140,10 +139,10 @@ def _lease(data: bytes) -> tuple[int, int, int]:
         fields = protobuf.by_number(data)
     except protobuf.ProtobufError:
         fields = {}
-    lease, ttl_s, remaining_s = (fields.get(number, 0) for number in (1, 2, 3))
-    if not (lease and type(lease) is type(ttl_s) is type(remaining_s) is int and 0 < ttl_s <= TTL_S_MAX):
+    lease, ttl_s = fields.get(1), fields.get(2)
+    if not (isinstance(lease, int) and isinstance(ttl_s, int) and lease and 0 < ttl_s <= TTL_S_MAX):
         raise Corrupt('it has a malformed lease')
-    return lease - (lease >> 63 << 64), ttl_s, min(remaining_s, ttl_s) or ttl_s
+    return lease - (lease >> 63 << 64), ttl_s, ttl_s
 
 
 def _accounts(reader: Reader) -> Accounts:

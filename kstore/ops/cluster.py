@@ -20,8 +20,6 @@ from kstore.errors import Refused, StoreError
 from kstore.ops import backup
 from kstore.ops.output import Output, UsageError, show
 from kstore.raft.errors import LogCorrupt
-from kstore.standalone import identity
-from kstore.standalone.flags import EtcdFlags
 
 POLL_S = 0.02
 SLOW_S = 60.0
@@ -166,6 +164,9 @@ async def snapshot_restore(args: argparse.Namespace, out: Output) -> int:
 async def _restore_like_etcd(
     given: dict[str, Any], restore: Callable[[Path, tuple[int, ...]], Awaitable[backup.Summary]], env: Env
 ) -> tuple[Path, backup.Summary]:
+    from kstore.standalone import identity  # noqa: PLC0415 — the other verbs start without these
+    from kstore.standalone.flags import EtcdFlags  # noqa: PLC0415
+
     try:
         flags = EtcdFlags.model_validate(given)
         founder = partial(identity.founder, flags.name, flags.first_members(), flags.initial_cluster_token)

@@ -22,7 +22,8 @@ _ANY_HOST = ('0.0.0.0', '::')  # noqa: S104 — only compared
 
 
 def _seconds(value: Any) -> Any:
-    return duration_ns(value) / 1e9 if isinstance(value, str) else value
+    """A duration of Go. A plain number counts seconds, as the defaults are shown."""
+    return duration_ns(value) / 1e9 if isinstance(value, str) and not value.isdecimal() else value
 
 
 def _own(name: str) -> Any:
@@ -81,10 +82,10 @@ class EtcdFlags(Config):
         None, ge=25, le=50_000, description='Milliseconds of silence before an election; default: 6 heartbeats.'
     )
     corrupt_check_time: Seconds = Field(
-        default='10m', ge=0, description='How often a member compares its contents with the leader; 0: never.'
+        600, ge=0, description='Time between comparisons with the contents of the leader, such as 10m; 0: never.'
     )
     watch_progress_notify_interval: Seconds = Field(
-        default='10m', ge=0.1, description='How often an idle watch that asked for it is told the revision.'
+        600, ge=0.1, description='Time between progress notifications to an idle watch, such as 5s.'
     )
     max_request_bytes: int = _own('max_request_bytes')
     max_concurrent_streams: int = _own('max_concurrent_streams')

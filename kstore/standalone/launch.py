@@ -112,7 +112,7 @@ async def _identify(flags: EtcdFlags, env: Env, tls: ClientTls) -> Identity:
             if any(disk.exists(directory / name) for name in (datadir.OWNER, 'wal', 'state')):
                 raise BadSetting(
                     f'{directory} holds a store but no {datadir.IDENTITY}. If `python -m kstore` made it, start it '
-                    'with that command and its flags'
+                    'with that command and its flags. If a restore was interrupted, delete it and restore again'
                 )
             me = await _first_identity(flags, env, tls)
             me.save(directory, disk)

@@ -39,6 +39,7 @@ UNSUPPORTED = frozenset({
 SUPPORTED = {name.replace('_', '-'): field for name, field in EtcdFlags.model_fields.items()}
 _NATIVE = {name.replace('_', '-') for name in StoreConfig.model_fields}
 _SECTIONS = {'client-transport-security': '', 'peer-transport-security': 'peer-'}
+_DURATIONS = ('corrupt-check-time', 'watch-progress-notify-interval')
 _BOOLEANS = {'1': 'true', 't': 'true', 'true': 'true', '0': 'false', 'f': 'false', 'false': 'false'}
 
 
@@ -112,12 +113,14 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
         raise BadFlags(goyaml.complaint(e, path)) from None
     if not isinstance(document, dict):
         raise BadFlags(f'{path} is no mapping of flags to values')
-    found = {}
+    found: dict[str, tuple[str, str]] = {}
     for key, value in document.items():
         if key in _SECTIONS and isinstance(value, dict):
             found |= {f'{_SECTIONS[key]}{k}': (f'{path}: {key}.{k}', _text(v)) for k, v in value.items()}
         else:
-            found[_name(str(key))] = f'{path}: {key}', _text(value)
+            name = _name(str(key))
+            is_duration = name in _DURATIONS and isinstance(value, int)  # Go counts it in nanoseconds
+            found[name] = f'{path}: {key}', f'{value}ns' if is_duration else _text(value)
     return found
 
 

@@ -27,7 +27,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix='etcd-clients-') as name:
         folder = Path(name)
         folder.chmod(0o755)  # PostgreSQL does not run as root
-        install = ['install', '--quiet', '--disable-pip-version-check', '--no-compile', '--target', folder / 'lib']
+        install = ['install', '--quiet', '--disable-pip-version-check', '--no-compile', f'--target={folder}/lib']
         subprocess.run([sys.executable, '-m', 'pip', *install, *PACKAGES], check=True)
         sys.path.insert(0, str(folder / 'lib'))
         for client in [args.only] if args.only else CHECKS:

@@ -109,6 +109,7 @@ def test_a_file_replaces_flags_and_variables(tmp_path: Path):
     file = tmp_path / 'etcd.yml'
     text = """\ufeffname: m
         wal-dir:
+        experimental-watch-progress-notify-interval: 5000000000
         enable-v2: false
         log-outputs: [stderr]
         listen-peer-urls: https://127.0.0.1:1
@@ -116,7 +117,7 @@ def test_a_file_replaces_flags_and_variables(tmp_path: Path):
     """
     file.write_text(re.sub(r'\n *', '\r\n', text))
     flags = parse(f'--config-file {file} --data-dir /d', ETCD_NAME='a')
-    assert (flags.directory, flags.peer_auto_tls) == (Path('m.etcd'), True)
+    assert (flags.directory, flags.peer_auto_tls, flags.watch_progress_notify_interval) == (Path('m.etcd'), True, 5)
     for text, said in (('max-wals: 5', 'max-wals is not supported'), ('[', 'etcd.yml:'), ('- a', 'is no mapping')):
         file.write_text(text)
         with pytest.raises(sources.BadFlags, match=said):

@@ -112,6 +112,9 @@ async def test_a_snapshot_is_of_one_moment_and_founds_a_cluster(members: Members
     await asyncio.gather(*(members.start(name) for name in 'bc'))
     again = await members.client('c')
     assert await everything(again) == before
+    added = (await again.call('Cluster/MemberAdd', peerURLs=[members.url('d', 'peer')])).member.ID
+    await members.start('d', members.cluster(*'bcd'), '--initial-cluster-state=existing')  # while auth is enabled
+    await again.call('Cluster/MemberRemove', ID=added)
     assert {member.name for member in (await again.call('Cluster/MemberList')).members} == {'b', 'c'}
 
 
