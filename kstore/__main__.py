@@ -14,8 +14,6 @@ with imports.quickly():
     from kcore import process
     from kstore.config import StoreConfig
 
-_OWN_ONLY = {'id', 'listen', 'peers', 'join', 'existing', 'cluster', 'http', 'tls-cert', 'tls-key', 'tls-ca'}
-
 
 def main(argv: list[str], *, like_etcd: bool = False) -> int:
     if argv and not argv[0].startswith('-'):
@@ -35,8 +33,12 @@ def main(argv: list[str], *, like_etcd: bool = False) -> int:
 
 def _takes_etcd_flags(argv: list[str], default: bool) -> bool:
     given = {word[2:].partition('=')[0] for word in argv if word.startswith('--')}
-    foreign = {name for name in given if name.removeprefix('no-').replace('-', '_') not in StoreConfig.model_fields}
-    return not given & _OWN_ONLY and (default or bool(foreign - {'help'}))
+    own = {name for name in given if name.removeprefix('no-').replace('-', '_') in StoreConfig.model_fields}
+    if not default and given == own:
+        return False
+    from kstore.standalone.sources import is_etcds  # noqa: PLC0415
+
+    return any(map(is_etcds, given - own)) or (default and all(map(is_etcds, own)))
 
 
 def script() -> int:

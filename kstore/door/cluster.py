@@ -16,6 +16,7 @@ from typing import Any
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
+from kcore.network.grpc.status import GrpcError
 from kstore.command import Action
 from kstore.door.core import Door, Handler
 from kstore.errors import Refused, StoreError
@@ -29,14 +30,6 @@ CATCH_UP_S = 1.0
 """How long a request that must also work without a majority waits for the latest writes."""
 POLL_S = 0.01
 RETRY_S = 0.1
-_REFUSALS = {
-    'is no member': errors.MEMBER_NOT_FOUND,
-    'is no learner': errors.MEMBER_NOT_LEARNER,
-    'has the address': errors.PEER_URL_EXIST,
-    'not in sync': errors.LEARNER_NOT_READY,
-    'unhealthy cluster': errors.UNHEALTHY,
-}
-"""etcd's errors for the refusals of `kstore.member.admin`."""
 
 
 async def catch_up(member: Member) -> None:
@@ -92,7 +85,7 @@ class Cluster:
         members = await self._admit(call, request.ID)
         if not members[request.ID].isLearner:
             raise errors.MEMBER_NOT_LEARNER()
-        await self._admin('promote', request.ID)
+        await self._admin('promote', request.ID, refusal=errors.LEARNER_NOT_READY())
         members[request.ID].isLearner = False
         return pb.MemberPromoteResponse(**self._answer(members.values()))
 
@@ -114,7 +107,7 @@ class Cluster:
             if len(reached) <= len(others) // 2:
                 raise errors.UNHEALTHY()
             await move_leader(self._member, reached[0])
-        await self._admin('remove', request.ID)
+        await self._admin('remove', request.ID, refusal=errors.UNHEALTHY())
         del members[request.ID]
         return pb.MemberRemoveResponse(**self._answer(members.values()))
 
@@ -154,8 +147,11 @@ class Cluster:
         header.ClearField('revision')
         return {'header': header, 'members': sorted(members, key=lambda member: member.ID)}
 
-    async def _admin(self, *request: Any) -> None:
-        """A refused request is made once more: after each check of its quorum, a leader knows of no live peer."""
+    async def _admin(self, *request: Any, refusal: GrpcError | None = None) -> None:
+        """Have the leader change the members. `refusal` is the one reason that the checks before have left.
+
+        A refused request is made once more: after each check of its quorum, a leader knows of no live peer.
+        """
         with contextlib.suppress(Refused):
             await self._member.router.ask(Op.ADMIN, list(request))
             return
@@ -163,7 +159,7 @@ class Cluster:
         try:
             await self._member.router.ask(Op.ADMIN, list(request))
         except Refused as e:
-            raise next((error() for text, error in _REFUSALS.items() if text in str(e)), e) from None
+            raise refusal or e from None
 
 
 def _checked(urls: Sequence[str]) -> list[str]:

@@ -58,6 +58,10 @@ def collect(argv: Sequence[str], environ: Mapping[str, str], disk: Disk) -> dict
     return {name.replace('-', '_'): value for name, (_, value) in given.items() if name in SUPPORTED}
 
 
+def is_etcds(flag: str) -> bool:
+    return _name(flag) in {*SUPPORTED, *FIXED, *UNSUPPORTED}
+
+
 def unknown_variables(environ: Mapping[str, str]) -> list[str]:
     known = {label for label, _ in _variables(environ).values()}
     return sorted(name for name in environ if name.startswith('ETCD_') and name not in known)
@@ -98,8 +102,7 @@ def _flags(argv: Sequence[str]) -> dict[str, tuple[str, str]]:
 
 def _variables(environ: Mapping[str, str]) -> dict[str, tuple[str, str]]:
     named = ((_name(label[5:].lower().replace('_', '-')), label) for label in environ if label.startswith('ETCD_'))
-    known = {*SUPPORTED, *FIXED, *UNSUPPORTED}
-    return {name: (label, environ[label]) for name, label in named if name in known}
+    return {name: (label, environ[label]) for name, label in named if is_etcds(name)}
 
 
 def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kcore.env import Env
-from kstore.__main__ import _takes_etcd_flags
+from kstore.__main__ import _takes_etcd_flags, main
 from kstore.config import StoreConfig
 from kstore.standalone import identity, launch, sources
 from kstore.standalone.flags import EtcdFlags
@@ -129,13 +129,20 @@ def test_a_file_replaces_flags_and_variables(tmp_path: Path):
     [
         ('', False, True),
         ('--data-dir d', False, True),
-        ('--data-dir d --no-join --quota-mb=1', False, True),
+        ('--data-dir d --no-join --quota-mb=1', False, False),
+        ('--data-dir d --mistyped', False, True),
         ('--id 2 --listen a:1', False, False),
         ('--data-dir d --name a', True, True),
     ],
 )
 def test_the_released_command_keeps_its_own_flags(line: str, as_module: bool, as_script: bool):
     assert (_takes_etcd_flags(line.split(), False), _takes_etcd_flags(line.split(), True)) == (as_module, as_script)
+
+
+def test_a_mistyped_flag_among_the_released_ones_is_named_alone(capsys: pytest.CaptureFixture[str]):
+    with pytest.raises(SystemExit):
+        main(['--data-dir', 'd', '--flush-ms', '50', '--quota-md', '3'])
+    assert capsys.readouterr().err.endswith('unrecognized arguments: --quota-md 3\n')
 
 
 def test_founders_agree_on_their_cluster_only_with_the_same_list_token_and_backup():

@@ -22,7 +22,7 @@ from kstore.config import StoreConfig
 from kstore.errors import BadRequest, Refused
 from kstore.ops import backup
 from kstore.standalone import identity, presence
-from kstore.wire import Hello, Role
+from kstore.wire import LEVEL, Hello, Role
 from tests.kstore.standalone.members import Members
 from tests.support.certificates import Authority
 from tests.support.waiting import until
@@ -129,7 +129,7 @@ async def test_the_client_port_takes_no_peer_and_the_peer_port_no_client(members
     await members.start('a', '--enable-pprof')
     a = await members.client('a')
     peer = (await a.call('Cluster/MemberAdd', peerURLs=[members.url('b', 'peer')])).member.ID
-    assert await reply(members, 'a', 'client', Hello(Role.PEER, 0, peer).encode()) == b''
+    assert await reply(members, 'a', 'client', Hello(Role.PEER, 0, peer, level=LEVEL).encode()) == b''
     request = b'GET /debug/pprof/profile?seconds=0 HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n'
     assert await reply(members, 'a', 'peer', request) == b''
     profile = gzip.decompress((await reply(members, 'a', 'client', request)).partition(b'\r\n\r\n')[2])
