@@ -68,6 +68,8 @@ class Copy:
         """The keys of the pods that were Ready, and start again."""
         self._keys: dict[str, list[str]] = {}
         self._gone: set[str] = set()
+        self._uid = env.new_uid()
+        """The new uid of kube-system, by which tools tell clusters apart."""
         self._earlier = Earlier(file.index.authority)
         self._addresses = _Addresses(file.index.ranges, place.ranges)
         if file.index.objects.room > objects.ROOM_MAX:
@@ -105,12 +107,15 @@ class Copy:
 
     def _adapt(self, plural: str, obj: Obj) -> None:
         self._earlier.renew(plural, obj, self._place.authority)
+        for owner in obj['metadata'].get('ownerReferences') or ():
+            if (owner['apiVersion'], owner['kind'], owner['name']) == ('v1', 'Namespace', 'kube-system'):
+                owner['uid'] = self._uid
         if plural == 'pods':
             spec_of(obj).pop('ephemeralContainers', None)
         elif plural == 'nodes':
             self._node(obj)
-        elif plural == 'namespaces' and name_of(obj) == 'kube-system':  # tools tell clusters apart by its uid
-            obj['metadata']['uid'] = self._env.new_uid()
+        elif plural == 'namespaces' and name_of(obj) == 'kube-system':
+            obj['metadata']['uid'] = self._uid
         elif plural in {'services', 'networking.k8s.io/ingresses'}:
             obj['status'] = {'loadBalancer': {}}
         elif plural == 'gateway.networking.k8s.io/gateways':

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
@@ -19,7 +19,7 @@ from kcore.contracts.federation import NAMESPACE as HUB
 from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
 from kcore.contracts.programs import needs_machine
 from kcore.features.choice import Choice
-from kcore.meta.objects import Obj, key_of, name_of, spec_of
+from kcore.meta.objects import Obj, get_path, key_of, name_of, spec_of
 from kcore.tasks import BadSetting
 from kctl.local.layout import ClusterError
 from kctl.saved.file import SavedFile, shown
@@ -37,6 +37,7 @@ OBJECTS_FREE_BYTES = 64 << 20
 """What the objects may take beyond their share of the file. Each store member and API server has all of them."""
 FREE_SHARE_MIN = 0.1
 """The share of the free space that the unpacked file must leave."""
+POOL = 'kube-system/load-balancer'
 OF_NODES = frozenset({'configmaps', 'namespaces', 'nodes', 'persistentvolumes', 'pods', 'secrets', 'services'})
 """The kinds from whose fields a node makes paths and sockets."""
 
@@ -71,9 +72,7 @@ def require_room(file: SavedFile, *needed: tuple[Path, int]) -> None:
         disk, device = os.statvfs(directory), directory.stat().st_dev
         free, size = disk.f_bavail * disk.f_frsize, sum(n for d, n in needed if d.stat().st_dev == device)
         if size > free * (1 - FREE_SHARE_MIN):
-            raise ClusterError(
-                f'{file.path} needs {size / 1e6:,.0f} MB, and {directory} has {free / 1e6:,.0f} MB free.'
-            )
+            raise ClusterError(f'{file.path} needs {size / 1e6:,.0f} MB, and the disk has {free / 1e6:,.0f} MB free.')
 
 
 @dataclass(frozen=True)
@@ -133,6 +132,8 @@ class Inspector:
             yield f'is the host path {directory_of(obj)}'
         elif plural == 'services' and spec.get('externalIPs'):
             yield f'listens at {", ".join(spec["externalIPs"])}'
+        elif plural == 'configmaps' and key_of(obj) == POOL and (addresses := get_path(obj, 'data.addresses')):
+            yield f'lets load balancers listen at {addresses}'
         elif plural == 'namespaces' and name_of(obj) == HUB:
             yield 'makes the cluster control others'
 
@@ -147,6 +148,7 @@ class Inspector:
             yield f'goes beyond the Pod Security level baseline ({", ".join(reasons)})'
         elif not self.allows_programs:
             images = [container.get('image') or '' for container in containers(spec)]
-            is_program: Callable[[str], bool] = needs_machine if self.has_namespaces else bool
-            why = 'runs {} of this machine' if self.has_namespaces else 'runs {} without namespaces on this machine'
-            yield from (why.format(image) for image in islice(filter(is_program, images), 1))
+            if program := next(filter(needs_machine, images), ''):
+                yield f'runs {program} of this machine'
+            elif images and not self.has_namespaces:
+                yield f'runs {images[0]} without namespaces on this machine'

@@ -28,18 +28,21 @@ from knode.localvolumes import archive, quota, trees
 from knode.node.linux import userns
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
 
-PR_SET_PDEATHSIG = 1
+PR_SET_PDEATHSIG, SYNC_FILE_RANGE_WRITE = 1, 2
+LARGE_BYTES = 1 << 18
 KEPT = ('user.', 'security.capability', 'system.posix_acl_')
 """The extended attributes that travel. Others, such as `trusted.*` and SELinux labels, belong to the machine."""
 OPAQUE = ('user.overlay.opaque', b'y')
 """The only attribute of overlayfs that a layer needs: its directory hides those of the layers below."""
 
+_libc = ctypes.CDLL(None)
+
 
 class Copier:
-    def __init__(self, fd: int, ids: userns.Ids) -> None:
-        self._fd = fd
+    def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
+        self._fd, self._durable = fd, durable
         self._one_id = ids is userns.Ids.SINGLE or os.geteuid() != 0
-        self._unowned = UNOWNED_FOR_ROOT if ids is userns.Ids.ROOT else UNOWNED
+        self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
 
     def pack(self, jobs: list[dict[str, Any]]) -> dict[str, Any]:
         """Append the trees to the file. `changed` has those that were not the same from before the first to the end."""
@@ -57,7 +60,8 @@ class Copier:
         def attributes_of(entry: trees.Entry) -> trees.Attributes:
             found = trees.attributes_of(entry)
             if self._one_id or not found.uid:  # any user may write the note, but only on own files
-                found = found._replace(**_noted(found) or ({'uid': 0, 'gid': 0} if self._one_id else {}))
+                uid, gid = _noted(found) or (0, 0 if self._one_id else found.gid)
+                found = found._replace(uid=uid, gid=gid)
             unowned = kind == 'volume' and entry.is_directory and (self._one_id or self._unowned in found.extended)
             return found._replace(extended=_kept(found, kind) | ({UNOWNED: b''} if unowned else {}))
 
@@ -84,6 +88,8 @@ class Copier:
         def set_attributes(new: str, wanted: trees.Attributes) -> bool:
             if kind == 'plain' and not (stat.S_ISREG(wanted.mode) or stat.S_ISDIR(wanted.mode)):
                 raise ValueError('it has a link or a pipe')
+            if self._durable and stat.S_ISREG(wanted.mode):
+                _begin_to_sync(new)
             if kind == 'plain':
                 return True
             extended, owner = _kept(wanted, kind), b'%d:%d' % (wanted.uid, wanted.gid)
@@ -101,11 +107,18 @@ class Copier:
             archive.unpack(content, tree, set_attributes, whiteouts=kind == 'layer', room=part.room)
 
 
-def _noted(found: trees.Attributes) -> dict[str, int]:
-    """The owner that a file should have had; empty if it has no such note."""
+def _begin_to_sync(path: str) -> None:
+    """Let the disk write a large file while the next ones are unpacked, so that the final sync finds little to do."""
+    if os.lstat(path).st_size >= LARGE_BYTES:
+        with trees.opened(path) as fd:
+            _libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), SYNC_FILE_RANGE_WRITE)
+
+
+def _noted(found: trees.Attributes) -> tuple[int, int] | None:
+    """The owner that a file should have had; None if it has no such note."""
     uid, _, gid = found.extended.get(OWNER, b'')[:24].partition(b':')
     is_valid = uid.isdigit() and gid.isdigit() and max(int(uid), int(gid)) < (1 << 32) - 1
-    return {'uid': int(uid), 'gid': int(gid)} if is_valid else {}
+    return (int(uid), int(gid)) if is_valid else None
 
 
 def _kept(attributes: trees.Attributes, kind: str) -> dict[str, bytes]:
@@ -117,7 +130,7 @@ def _kept(attributes: trees.Attributes, kind: str) -> dict[str, bytes]:
 
 def serve(request: dict[str, Any]) -> dict[str, Any]:
     """Carry out a request, in a process that has entered its user namespace."""
-    copier = Copier(request['fd'], userns.Ids(request['ids']))
+    copier = Copier(request['fd'], userns.Ids(request['ids']), durable=bool(request['sync']))
     try:
         result = (copier.pack if request['operation'] == 'pack' else copier.unpack)(request['jobs'])
         for directory in request['sync']:
@@ -132,5 +145,5 @@ def serve(request: dict[str, Any]) -> dict[str, Any]:
 
 if __name__ == '__main__':
     userns.enter(userns.Ids(REQUEST['ids']))
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
+    _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
     json.dump(serve(REQUEST), sys.stdout)

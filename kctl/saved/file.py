@@ -16,7 +16,7 @@ import os
 import re
 import stat
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
@@ -45,9 +45,12 @@ def begin(fd: int) -> None:
     os.pwrite(fd, HEAD, 0)
 
 
-def finish(fd: int, index: Index) -> None:
-    """Write the index and the trailer after the parts. Raises OSError."""
-    text = index.model_dump_json().encode()
+def finish(fd: int, index: Mapping[str, object]) -> None:
+    """Write the fields of the `Index`, and the trailer, after the parts. Raises ClusterError, OSError."""
+    try:
+        text = Index.model_validate(index).model_dump_json().encode()
+    except ValidationError as e:
+        raise ClusterError(f'the cluster does not fit into a file: {_problem(e)}.') from None
     os.write(fd, TRAILER.pack(*parts.write(fd, lambda out: out.write(text)), END))
 
 
@@ -128,14 +131,18 @@ def _index(fd: int) -> Index:
     try:
         index = Index.model_validate_json(text)
     except ValidationError as e:
-        error = e.errors(include_input=False)[0]
-        raise Damaged(f'{".".join(map(str, ("index", *error["loc"])))}: {error["msg"]}') from None
+        raise Damaged(_problem(e)) from None
     at = len(HEAD)
     for part in (*sorted(part for _, part in index.parts()), own):  # no gaps, and no byte is read twice
         if part.at != at or part.packed <= 0 or not 0 <= part.room < 1 << 60:
             raise Damaged('its parts do not follow each other')
         at += part.packed
     return index
+
+
+def _problem(invalid: ValidationError) -> str:
+    error = invalid.errors(include_input=False)[0]
+    return f'{".".join(map(str, ("index", *error["loc"])))}: {error["msg"].removeprefix("Value error, ")}'
 
 
 def _check_release(path: Path, choice: Choice) -> None:

@@ -19,6 +19,8 @@ from kctl.saved.parts import Part
 
 NAME = '[a-z0-9][-a-z0-9.]{0,252}'
 """The name of a volume or a node."""
+IMAGE_NAMES_MAX = 5000
+"""Each takes a synced file."""
 Line = Annotated[str, Field(pattern=r'^[^\p{Cc}]*$', max_length=4096)]
 Digest = Annotated[str, Field(pattern=r'^sha256:[0-9a-f]{64}$')]
 Count = Annotated[int, Field(ge=0, lt=1 << 60)]
@@ -116,11 +118,13 @@ class Index(BaseModel):
     registry_port: int = Field(ge=0, le=65535)
 
     @model_validator(mode='after')
-    def _has_all_layers(self) -> Self:
+    def _check_images(self) -> Self:
         if {layer for image in self.images for layer in image.chain} != self.layers.keys():
             raise ValueError('its layers are not those of its images')
         if any(len(image.chain) != len(image.config.diff_ids) for image in self.images):
             raise ValueError('an image has two different numbers of layers')
+        if sum(1 + len(image.tags) + len(image.digests) for image in self.images) > IMAGE_NAMES_MAX:
+            raise ValueError(f'it has more than {IMAGE_NAMES_MAX} images and names of images')
         return self
 
     def parts(self) -> Iterator[tuple[str, Part]]:

@@ -115,7 +115,7 @@ def _check_identity(key: str, obj: Obj) -> None:
     names = key.removeprefix(prefix).split('/')
     if not key.startswith(REGISTRY) or len(names) > 2 or {'', '.', '..'} & {*names} or '\0' in key:
         raise ValueError(key)
-    if plural_of(key) not in ANONYMOUS and not (
-        key == prefix + key_of(obj) and _UID.fullmatch(metadata['uid']) and obj['kind'].isalnum() and obj['apiVersion']
-    ):
-        raise ValueError(key)
+    if plural_of(key) not in ANONYMOUS:
+        has_type = isinstance(obj['kind'], str) and isinstance(obj['apiVersion'], str)
+        if not (has_type and key == prefix + key_of(obj) and _UID.fullmatch(metadata['uid'])):
+            raise ValueError(key)

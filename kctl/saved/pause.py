@@ -19,6 +19,7 @@ from knode.node.linux import host
 T = TypeVar('T')
 STOP_S = 10.0
 """The time in which all processes must have stopped."""
+REMEDY = 'save the cluster while it is down'
 
 
 def while_paused(shims: Collection[psutil.Process], work: Callable[[], T], env: Env) -> T:
@@ -83,9 +84,14 @@ def _stop(shims: Collection[psutil.Process], env: Env) -> None:
     deadline, signalled = env.clock.monotonic() + STOP_S, set[psutil.Process]()
     while awake := [p for p in _below(shims) if p not in signalled or _states(p) & {'R', 'S'}]:
         if env.clock.monotonic() > deadline:
-            raise ClusterError(f'process {awake[0].pid} of a pod does not stop; save the cluster while it is down.')
+            raise ClusterError(f'process {awake[0].pid} of a pod does not stop; {REMEDY}.')
         for process in awake:
-            _signal(process, signal.SIGSTOP)
+            try:
+                process.suspend()
+            except psutil.NoSuchProcess:
+                continue
+            except psutil.AccessDenied:
+                raise ClusterError(f'this user may not pause process {process.pid} of a pod; {REMEDY}.') from None
         signalled.update(awake)
         select.select([], [], [], POLL_S)
 
@@ -93,9 +99,5 @@ def _stop(shims: Collection[psutil.Process], env: Env) -> None:
 def _resume(shims: Collection[psutil.Process], but: Collection[psutil.Process]) -> None:
     for process in reversed([*_below(shims)]):
         if process not in but:
-            _signal(process, signal.SIGCONT)
-
-
-def _signal(process: psutil.Process, number: signal.Signals) -> None:
-    with contextlib.suppress(psutil.Error):  # it has ended. One that may not be signalled is found awake.
-        process.send_signal(number)
+            with contextlib.suppress(psutil.Error):  # it has ended, or was not stopped
+                process.resume()

@@ -35,7 +35,7 @@ from kctl.saved import file, objects, parts, pause, trees
 from kctl.saved.credentials import Earlier, Keys
 from kctl.saved.file import SavedFile
 from kctl.saved.files import names_of_nodes
-from kctl.saved.index import Index, Ranges, Settings
+from kctl.saved.index import Ranges, Settings
 from kctl.saved.start import contents, machine_options, served_by
 from kctl.saved.trees import Changed, Job
 from kctl.store import builtin
@@ -66,8 +66,11 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
     written: list[SavedFile] = []
 
     def verify(stream: BinaryIO) -> None:
-        written.append(SavedFile.of(path, stream.fileno()))
-        written[0].verify()
+        written.append(saved := SavedFile.of(path, stream.fileno()))
+        saved.verify()
+        with saved.reading(saved.index.objects) as source:
+            for _ in objects.read(source, saved.index.objects.room):
+                pass
 
     with lock.exclusive(layout, env, say), new_file(Path(os.path.realpath(path)), env, verify) as stream:
         for attempt in range(1, ATTEMPTS + 1):
@@ -124,7 +127,7 @@ class _Saving:
             'authority': self._authority(), 'store': self._store.id(), 'objects': part, 'volumes': volumes, **images,
             'registry_port': layout.address('registry', 1)[1], 'serving': sorted({*map(served_by, slices)} - {''}),
         }  # fmt: skip
-        file.finish(self.fd, Index.model_validate(index))
+        file.finish(self.fd, index)
         manifests = [n for n in range(1, layout.nodes + 1) if env.disk.listdir(layout.manifests(n))]
         self.notes += (f'The static pods of {layout.manifests(n)} are not in the file.' for n in manifests)
         if env.disk.exists(layout.data / CONFIG_FILE):

@@ -147,11 +147,14 @@ def _place(root: str, path: str, left: _Room, *, directory: bool) -> Iterator[st
     fd = os.open(root, DIRECTORY)
     try:
         for name in names:
-            with contextlib.suppress(FileExistsError):
-                os.mkdir(name, 0o700, dir_fd=fd)
+            try:
+                below = os.open(name, DIRECTORY, dir_fd=fd)
+            except FileNotFoundError:
                 left.take(BLOCK_BYTES)
-            above, fd = fd, os.open(name, DIRECTORY, dir_fd=fd)
-            os.close(above)
+                os.mkdir(name, 0o700, dir_fd=fd)
+                below = os.open(name, DIRECTORY, dir_fd=fd)
+            os.close(fd)
+            fd = below
         yield f'/proc/self/fd/{fd}/{last}'
     finally:
         os.close(fd)

@@ -223,7 +223,7 @@ class ProcessDriver:
     def _identity(self, spec: ContainerSpec) -> dict[str, Any]:
         """Make a program of the machine run as the agent's user, even if that is uid 0 in the node's user namespace."""
         if self._zygote.ids in {None, Ids.ROOT}:
-            return {'adopts': UNOWNED_FOR_ROOT} if spec.root else {}
+            return {'adopts': UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED} if spec.root else {}
         if spec.root:
             return {'one_id': True} if self._zygote.ids is Ids.SINGLE else {'one_id': False, 'adopts': UNOWNED}
         uid, gid = os.geteuid() if spec.uid is None else spec.uid, os.getegid() if spec.gid is None else spec.gid

@@ -11,6 +11,7 @@ import sys
 import pytest
 
 from kctl.saved import file
+from kctl.testing import Cluster, run
 from tests.containers.conftest import ORDINARY
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.manual.pages import blocks
@@ -51,7 +52,7 @@ def token_of(cluster: LocalCluster) -> str:
     return base64.b64decode(text).decode()
 
 
-def test_the_page_saves_a_busy_cluster_and_starts_copies_of_it(tmp_path, registry):
+def test_the_page_saves_a_busy_cluster_and_starts_copies_of_it(tmp_path, registry, monkeypatch):
     with port_base() as first, port_base() as second:
         original, copy = LocalCluster(tmp_path / '.kubeling', first), LocalCluster(tmp_path / 'copy', second)
         original.prefix, original.settings['PYTHONPATH'] = ORDINARY if os.geteuid() == 0 else (), str(ROOT)
@@ -74,6 +75,15 @@ def test_the_page_saves_a_busy_cluster_and_starts_copies_of_it(tmp_path, registr
         finally:
             for cluster in (original, copy):
                 cluster.kctl('cluster', 'delete', '--yes', f'--data-dir={cluster.data}', check=False)
+    monkeypatch.chdir(tmp_path)
+    run(example_of_a_test())
+
+
+async def example_of_a_test() -> None:
+    exec(blocks(PAGE, 'python')[0], page := {})
+    test = page['test_the_database_is_installed']
+    async with Cluster(**test.pytestmark[0].kwargs) as cluster:
+        await test(cluster)
 
 
 def typed(original: LocalCluster, copy: LocalCluster, command: str) -> str:

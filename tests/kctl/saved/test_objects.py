@@ -19,7 +19,7 @@ from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import Authority
 from kctl.saved import file
 from kctl.saved.adaptation import Copy, Place
-from kctl.saved.consent import Inspector
+from kctl.saved.consent import POOL, Inspector
 from kctl.saved.credentials import Earlier, Keys
 from kctl.saved.index import Ranges
 from tests.kctl.saved.craft import Craft
@@ -88,6 +88,14 @@ def test_credentials_that_would_open_every_copy_are_dropped_also_from_a_stranger
     assert list(objects['secrets/default/token']['data']) == ['namespace']
     assert not [key for key in objects if 'bootstrap-token' in key or 'signingrequests' in key]
     assert objects['coordination.k8s.io/leases/default/operator']['spec'] == {}
+
+
+def test_what_kube_system_owns_follows_its_new_uid(copied):
+    owner = {'apiVersion': 'v1', 'kind': 'Namespace', **(craft := Craft()).one('namespaces', 'kube-system')['metadata']}
+    craft.add('configmaps', 'ConfigMap', 'default/owned')['metadata']['ownerReferences'] = [owner]
+    objects = copied(craft, None)
+    (owner,) = objects['configmaps/default/owned']['metadata']['ownerReferences']
+    assert owner['uid'] == objects['namespaces/kube-system']['metadata']['uid']
 
 
 def test_pods_and_volumes_leave_a_node_that_the_copy_lacks(copied):
@@ -165,6 +173,7 @@ def container(**fields):
         (container(image='host:/bin/sh'), 'runs host:/bin/sh of this machine', {'allows_programs': True}),
         (lambda c: c.one('services', 'default/web')['spec'].update(externalIPs=['10.0.0.1']), 'listens at', None),
         (lambda c: c.one('persistentvolumes')['metadata'].pop('annotations'), 'is the host path /', None),
+        (lambda c: c.add('configmaps', 'ConfigMap', POOL, data={'addresses': '10.0.0.1'}), 'listen at 10.0.0.1', None),
         (lambda c: c.one(VOLUMES)['spec'].update(recycle='/srv'), 'empties /srv', None),
         (lambda c: c.add('configmaps', 'ConfigMap', 'default/x', data={'../x': ''}), r'is invalid \(data', None),
         (lambda c: c.one('pods')['spec']['volumes'][0].update(name='../x'), r'is invalid \(spec.volumes', None),

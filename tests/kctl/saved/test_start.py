@@ -41,6 +41,21 @@ async def test_the_fixture_starts_with_the_objects_and_the_release_of_the_file(c
         assert [one['metadata']['uid'] for one in await other.list('pods')] == [pod['metadata']['uid']]
 
 
+def test_an_option_of_pytest_starts_the_fixture_from_a_file(request, monkeypatch):
+    monkeypatch.setattr(request.config.option, 'kubeling_from', str(EXAMPLE))
+    assert request.getfixturevalue('cluster').get('site/home')
+
+
+@pytest.mark.needs('minutes', 'userns')
+@pytest.mark.kubeling(from_file=EXAMPLE, pods='process', nodes=1)
+async def test_process_pods_get_the_volumes_and_images_of_the_file(cluster):
+    await cluster.kubectl('rollout', 'status', 'deployment/web')
+    (volume,) = await cluster.list('persistentvolumes')
+    assert os.readlink(f'{volume["spec"]["local"]["path"]}/link') == 'db/table'
+    await cluster.eventually('node/node-1', lambda node: 'library/example:1' in str(node['status'].get('images')))
+    await cluster.eventually('endpoints/web', lambda found: 'addresses' in (found.get('subsets') or [{}])[0])
+
+
 def test_the_fixture_names_a_file_that_it_cannot_use(tmp_path):
     (cut := tmp_path / 'cut.kubeling').write_bytes(EXAMPLE.read_bytes()[:-1])
     bomb = Craft().write(tmp_path / 'bomb.kubeling', {'objects': 1 << 30})
