@@ -25,7 +25,11 @@ ENVELOPE_BYTES = 17
 EARLY_BYTES_MAX, EARLY_MESSAGE_BYTES = 1024 * 1024, 64
 """What a stream may send while its token waits for the member to catch up, and what each message adds to its size."""
 LEADERLESS_S = 3.0
-"""Streams that asked for a leader are ended when there has been none for this long."""
+"""Streams that ask for a leader are ended, and refused, when there has been none for this long.
+
+Until then they are admitted. Clients resume their watches just when a member has died or started, and kube-apiserver
+lists everything again if one is refused. At such moments etcd still names the old leader, or does not serve yet.
+"""
 _WRITES = frozenset({'KV/Put', 'KV/DeleteRange', 'KV/Txn'})
 _OF_LEARNERS = frozenset({'KV/Range', 'Maintenance/Status', 'Maintenance/Snapshot'})
 _OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
@@ -40,9 +44,11 @@ class Dispatcher:
         self._led: dict[Call, None] = {}
         """The streams that asked for a leader."""
         self._leaderless: asyncio.TimerHandle | None = None
+        self._admits_led = True
         self.started: Counter[str] = Counter()
         self.handled: Counter[tuple[str, Code]] = Counter()
         self._node.on_leader_change(self._leader_changed)
+        self._leader_changed(self._node.leader_id, self._node.term)
 
     def watch_figures(self) -> tuple[int, int]:
         """The number of open watch streams, and of watchers that read history."""
@@ -112,7 +118,7 @@ class Dispatcher:
         if self._member.verifier.corrupt and not method.name.startswith(_OF_CORRUPT):
             raise errors.CORRUPT()
         if call.metadata.get(b'hasleader') == b'true':
-            if not self._node.leader_id:
+            if not (self._node.leader_id or (method.streams_responses and self._admits_led)):
                 raise errors.NO_LEADER()
             if method.streams_responses:
                 self._led[call] = None
@@ -136,11 +142,12 @@ class Dispatcher:
     def _leader_changed(self, leader: int, term: int) -> None:
         if leader and self._leaderless is not None:
             self._leaderless.cancel()
-            self._leaderless = None
+            self._leaderless, self._admits_led = None, True
         elif not leader and self._leaderless is None:
             self._leaderless = asyncio.get_running_loop().call_later(LEADERLESS_S, self._end_led)
 
     def _end_led(self) -> None:
+        self._admits_led = False
         for call in tuple(self._led):
             call.end(errors.NO_LEADER())
 

@@ -163,6 +163,25 @@ async def test_a_member_that_is_cut_off_ends_watches_that_need_a_leader_and_resu
     assert restores, 'the follower got a snapshot'
 
 
+@simulated(3)
+@pytest.mark.parametrize('is_brief', [True, False])
+async def test_a_new_watch_that_needs_a_leader_is_refused_only_if_the_member_stays_without_one(store, is_brief):
+    follower = store.follower
+    store.isolate(follower)
+    await asyncio.sleep(1.0)
+    etcd = await store.etcd(follower)
+    etcd.metadata[b'hasleader'] = b'true'
+    stream = await watching(etcd)
+    if is_brief:
+        store.world.net.heal()
+        await put(await store.etcd())
+        assert revisions(await responses(stream, 10.0)) == [2]
+    else:
+        for refused in (stream.read, lambda: watching(etcd)):
+            with pytest.raises(GrpcError, match='etcdserver: no leader'):
+                await refused()
+
+
 @simulated()
 async def test_a_watch_over_the_limit_is_refused_and_its_stream_goes_on(store, monkeypatch):
     monkeypatch.setattr(watch, 'WATCHERS_MAX', 3)
