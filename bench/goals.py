@@ -104,6 +104,8 @@ CLUSTER = (
     Goal('cluster', 'cluster: pytest to first call', 'ms', most=1_500),
     Goal('cluster', 'cluster: each further test', 'ms', most=300),
     Goal('images', 'start, image container', 'added_cpu_ms', most=10),
+    Goal('images', 'rebuild', 'rebuild_s', most=1),
+    Goal('images', 'rebuild', 'edit_to_ready_s', most=3),
     Goal('images', '100 pods', 'added_cpu_s', most=1),
     Goal('images', '100 pods', 'disk_kib_per_pod', most=64),
     Goal('images', 'pod to pod, *', 'requests_per_s', 0.7),

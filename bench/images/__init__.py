@@ -1,7 +1,7 @@
-"""Real images beside plain processes, crun and podman: pull, container start, cost per pod, and traffic.
+"""Real images beside plain processes, crun and podman: pull, build, container start, cost per pod, and traffic.
 
 The images are built from Debian's busybox-static, nginx, wrk and python3, and served by a registry on loopback.
-`--case pull|start|pods|traffic` selects parts. `modes` and `node` compare the two values of `--pod-network`.
+`--case pull|build|start|pods|traffic` selects parts. `modes` and `node` compare the two values of `--pod-network`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 from bench.common import Settings
-from bench.images import modes, peers, pods, pull, start, traffic
+from bench.images import build, modes, peers, pods, pull, start, traffic
 from bench.images.lab import Lab
 from knode.node.linux import userns
 from scripts.lab.localcluster import cluster
@@ -41,6 +41,9 @@ def run(settings: Settings) -> None:
             with cluster(*FLAGS, KNODE_PODS='250') as data:
                 for part in parts:
                     asyncio.run(part.measure(lab, data))
+        if lab.wants('build'):
+            with cluster(*FLAGS) as data:
+                asyncio.run(build.measure(lab, data))
         if lab.wants('modes'):
             modes.running(lab)
         if lab.wants('node'):

@@ -148,7 +148,9 @@ def _mount(scope: Scope, text: str) -> Mount:
     if (sharing := given.get('sharing', 'shared').lower()) not in {'shared', 'private', 'locked'}:
         raise BuildError('sharing must be shared, private or locked')
     if kind == 'bind' or given.get('from'):
-        mount = replace(mount, files=Files(scope.origin(given.get('from', '')), given.get('source', '/')))
+        mount = replace(
+            mount, files=Files(scope.origin(given.get('from', '')), given.get('source', '/'), wildcards=False)
+        )
     return replace(mount, id=given.get('id') or mount.target, locked=sharing != 'shared')
 
 

@@ -32,7 +32,7 @@ from kctl.builder.owners import Owners
 from kctl.builder.progress import Progress
 from kctl.builder.running import Spec, Surroundings, mount_spec
 from kctl.builder.sources import Pick
-from kctl.builder.steps import Copy, Files, Mount, Run, Stage, Step
+from kctl.builder.steps import Copy, Download, Files, Inline, Mount, Run, Stage, Step
 from knode.images.layers.overlay import FILES
 from knode.images.layers.tree import remove
 from knode.images.registry.manifests import LAYERS_MAX
@@ -86,11 +86,11 @@ def builder(env: Env, options: Options, progress: Progress) -> Iterator[Builder]
         yield Builder(cache, Ids(chosen), inputs, options, progress)
 
 
-def prune(env: Env) -> int:
+def prune(env: Env, waiting: Callable[[], None]) -> int:
     """Empty the cache as soon as no build runs. Returns the bytes freed. Raises BuildError."""
     ids = available_ids()
     with at(0), caches.opened(env) as cache:
-        freed = cache.trim(0, kept_since_ns=sys.maxsize, wait=True)
+        freed = cache.trim(0, kept_since_ns=sys.maxsize, waiting=waiting)
         isolated(ids, partial(remove, str(cache.drafts)))
     return freed
 
@@ -170,7 +170,7 @@ class Builder:
     def _change(self, state: State, step: Step) -> State:
         """Do a step that may change files, or find its result in the cache."""
         assert step.action is not None
-        facts, work = (self._run(step.action) if isinstance(step.action, Run) else self._copy(step.action))  # fmt: skip
+        facts, work = self._run(step.action) if isinstance(step.action, Run) else self._copy(step.action)
         key = key_of(self._ids, state.key, facts)
         result = {} if self._options.no_cache else self.cache.recall(key)
         if result and (not result['layer'] or self.cache.has_blob(*result['layer'][:2])):
@@ -190,13 +190,13 @@ class Builder:
         links, stale = work(stack, draft)
         return self._trees.commit(draft, below, links), stale
 
-    def _input(self, source: Files) -> Input:
+    def _input(self, source: Files | Inline | Download) -> Input:
         return self.inputs.of(source, lambda stage: self._done[stage].layers)
 
     # --- COPY, ADD and WORKDIR
 
     def _copy(self, step: Copy) -> tuple[object, Work]:
-        inputs = [self.inputs.of(source, lambda stage: self._done[stage].layers) for source in step.sources]
+        inputs = [self._input(source) for source in step.sources]
 
         def copy(stack: layers.Stack, draft: Path) -> Result:
             picks, copier = [pick for found in inputs for pick in found.picks()], Copier(step, stack.owners)
@@ -260,7 +260,7 @@ class Builder:
                 directory, mount.target, read_only=True, layers=stacked, sub_path=mount.files.pattern
             ), False
         stale = self._copy_into(directory, found.picks(), Copy((mount.files,), f'/{FILES}'))
-        return mount_spec(directory / FILES, mount.target, read_only=mount.read_only), stale
+        return mount_spec(directory, mount.target, read_only=mount.read_only, sub_path=FILES), stale
 
     def _cache_mount(self, mount: Mount, first: Input | None) -> Path:
         """The entry of a cache mount, which is created at its first use."""

@@ -18,7 +18,7 @@ import hashlib
 import json
 import os
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -32,7 +32,7 @@ DIRECTORY_VARIABLE, SIZE_VARIABLE = 'KUBELING_BUILD_CACHE', 'KUBELING_BUILD_CACH
 SIZE_MB = 10_000
 ENTRIES_MAX = 5_000
 """Bounds the time that each build spends on looking for entries to remove."""
-MB = 1_000_000
+MB, BLOCK_BYTES = 1_000_000, 4096
 FACTS = 'entry.json'
 """The file in which a directory of the cache has its size."""
 
@@ -57,9 +57,10 @@ def size_bytes() -> int:
 def opened(env: Env) -> Iterator[Cache]:
     """The cache, from which no other process removes anything until the block ends. Raises BuildError, OSError."""
     root = location() / 'v1'
-    env.disk.mkdir(root)  # for this user only: layers have set-uid programs
+    env.disk.mkdir(root)
     if root.stat().st_uid != os.geteuid():
         raise BuildError(f'the cache {root.parent} belongs to another user; name your own in {DIRECTORY_VARIABLE}')
+    root.chmod(0o700)  # layers have set-uid programs, and must not inherit a set-gid bit
     with (root / 'lock').open('ab') as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)
         for name in ('blobs', 'records', 'drafts'):
@@ -119,16 +120,20 @@ class Cache:
         host.replace_file(draft := str(self.drafts / 'record'), seal(json.dumps(fact).encode()), sync=False)
         os.rename(draft, path)
 
-    def trim(self, most_bytes: int, *, kept_since_ns: int, wait: bool = False) -> int:
+    def trim(self, most_bytes: int, *, kept_since_ns: int, waiting: Callable[[], None] | None = None) -> int:
         """Move the least recently used entries, and the drafts of builds that were killed, to this build's drafts.
 
-        It does nothing while another build runs, unless it is to `wait`. Returns the bytes that the entries had.
+        Returns the bytes that the entries had. While another build runs it does nothing, and leaves the work to the
+        build that ends last; or it calls `waiting`, and waits.
         """
         try:
-            fcntl.flock(self._lock, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-        except BlockingIOError:  # the build that ends last trims
-            fcntl.flock(self._lock, fcntl.LOCK_SH)
-            return 0
+            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:  # the attempt has released the shared lock
+            if waiting is None:
+                fcntl.flock(self._lock, fcntl.LOCK_SH)
+                return 0
+            waiting()
+            fcntl.flock(self._lock, fcntl.LOCK_EX)
         entries = sorted(self._entries())
         total, count = sum(size for _, size, _ in entries), len(entries)
         unwanted, freed = [path for path in self.drafts.parent.iterdir() if path != self.drafts], 0
@@ -137,7 +142,7 @@ class Cache:
                 break
             freed, count = freed + size, count - 1
             unwanted.append(Path(path))
-        for number, entry in enumerate(unwanted):
+        for number, entry in enumerate(sorted(unwanted, key=Path.is_dir)):  # files first, for a full disk
             if entry.is_dir():
                 self.drafts.mkdir(0o700, exist_ok=True)
                 entry.rename(self.drafts / f'old-{number}')
@@ -154,4 +159,4 @@ class Cache:
                     for entry in listed:
                         found = entry.stat()
                         inside = self.read(Path(entry.path, FACTS)).get('bytes', 0) if entry.is_dir() else 0
-                        yield found.st_mtime_ns, found.st_blocks * 512 + inside + 1, entry.path
+                        yield found.st_mtime_ns, max(found.st_size, BLOCK_BYTES) + inside, entry.path

@@ -5,14 +5,17 @@ Source: tonistiigi/fsutil copy/copy.go; BuildKit's solver/llbsolver/file.
 
 from __future__ import annotations
 
-import bz2
 import errno
-import lzma
 import os
+import re
 import shutil
 import stat
+from collections.abc import Iterator
+from contextlib import suppress
 from functools import cached_property
-from typing import IO, Any
+from importlib import import_module
+from types import ModuleType
+from typing import IO
 
 from kctl.builder import modes
 from kctl.builder.errors import BuildError
@@ -23,11 +26,18 @@ from knode.images.layers import limits
 from knode.images.layers.apply import Applier
 from knode.images.layers.errors import LayerError
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
-from knode.images.layers.tar import TarReader
+from knode.images.layers.tar import Entry, TarReader
 from knode.runtime.shim import accounts
 
-_OPENERS: dict[bytes, Any] = {b'BZh': bz2.BZ2File, b'\xfd7zXZ\0': lzma.LZMAFile}
+_MODULES = {'bz2': re.compile(rb'BZh[1-9]1AY&SY'), 'lzma': re.compile(rb'\xfd7zXZ\0')}
 """The compressions that archives of ADD may have besides those of layers, by their first bytes."""
+
+
+class _Archive(TarReader):
+    """Leaves out the entry for the directory that the archive is unpacked into."""
+
+    def __iter__(self) -> Iterator[Entry]:
+        return (entry for entry in super().__iter__() if os.path.normpath(b'/' + entry.name).strip(b'/'))
 
 
 class Copier:
@@ -39,7 +49,13 @@ class Copier:
         """Where each file with several names was copied to."""
         self.stale = False
         """Whether a file has changed since it was picked."""
-        zstd()  # nothing can be imported later
+        self._modules: dict[str, ModuleType] = {}
+        if any(getattr(source, 'unpack', False) for source in step.sources):  # nothing can be imported later
+            zstd()
+            for name in _MODULES:
+                with suppress(ImportError):  # Python can be built without them
+                    self._modules[name] = import_module(name)
+        self._damage = (EOFError, getattr(self._modules.get('lzma'), 'LZMAError', EOFError))
 
     @cached_property
     def _owner(self) -> Owner | None:
@@ -143,33 +159,32 @@ class Copier:
         [item] = pick.items
         with pick.source.open(item) as file:
             try:
-                if next(iter(_reader(file, item)), None) is None:
+                if next(TarReader.__iter__(self._reader(file, item)), None) is None:
                     return False
-            except (LayerError, OSError, EOFError, lzma.LZMAError):
+            except (LayerError, OSError, *self._damage):
                 return False
             self._make_directories(target)
-            chosen, before, root = self._owner, os.stat(target), os.open('/', os.O_PATH)
-            owner = self._owners.of(target, target, before)
+            chosen, root = self._owner, os.open('/', os.O_PATH)
 
             def chown(path: bytes, uid: int, gid: int) -> bool:
                 return self._own(os.fsdecode(path), chosen or (uid, gid), target)
 
             os.chroot(target)
             try:
-                Applier(True, limits.entries_max(item.stat.st_size), chown).apply(_reader(file, item))
-            except (EOFError, lzma.LZMAError) as e:
+                Applier(True, limits.entries_max(item.stat.st_size), chown).apply(self._reader(file, item))
+            except self._damage as e:
                 raise BuildError(f'{item.path} cannot be decompressed: {e}') from e
             os.fchdir(root)
             os.chroot('.')
             os.close(root)
             self.stale |= signature(os.fstat(file.fileno())) != signature(item.stat)
-        self._own(target, owner)  # the archive's entry for `.` does not count
-        os.chmod(target, stat.S_IMODE(before.st_mode))
         return True
 
-
-def _reader(file: IO[bytes], item: Item) -> TarReader:
-    file.seek(0)
-    magic = os.pread(file.fileno(), 6, 0)
-    opener = next((opener for start, opener in _OPENERS.items() if magic.startswith(start)), None)
-    return TarReader(LayerStream(opener(file) if opener else file, limits.bytes_max(item.stat.st_size)))
+    def _reader(self, file: IO[bytes], item: Item) -> TarReader:
+        file.seek(0)
+        start = os.pread(file.fileno(), 10, 0)
+        if name := next((name for name, magic in _MODULES.items() if magic.match(start)), ''):
+            if name not in self._modules:
+                raise BuildError(f'{item.path} cannot be unpacked, because this Python has no module {name}')
+            file = self._modules[name].open(file)
+        return _Archive(LayerStream(file, limits.bytes_max(item.stat.st_size)))

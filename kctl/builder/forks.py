@@ -12,6 +12,7 @@ import signal
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from kcore import linux
 from kctl.builder.errors import BuildError, at
 from knode.node.linux import host, userns
 from knode.runtime.shim import kernel
@@ -40,7 +41,7 @@ def forked(work: Callable[[], Any], namespaces: int = 0) -> Any:
 def _fork(
     work: Callable[[], Any], enter: Callable[[], None], namespaces: int, output: Callable[[bytes], None] | None
 ) -> Any:
-    result, parent, pipe = os.memfd_create('result'), kernel.open_process(os.getpid()), os.pipe() if output else ()
+    result, parent, pipe = linux.memory_file('result'), kernel.open_process(os.getpid()), os.pipe() if output else ()
     if (pid := kernel.fork_into(namespaces) if namespaces else os.fork()) == 0:
         _be_child(work, enter, result, parent, pipe)
     try:

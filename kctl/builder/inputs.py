@@ -107,9 +107,8 @@ class Inputs:
         def picks() -> list[Pick]:
             return Trees(self._cache, self._ids).source(layers).pick(files)
 
-        key = key_of(
-            'files', self._ids, [layer.diff_id for layer in layers], files.pattern, files.exclude, files.parents
-        )
+        wanted = files.pattern, files.exclude, files.parents, files.wildcards
+        key = key_of('files', self._ids, [layer.diff_id for layer in layers], wanted)
         if not (digest := self._cache.recall(key).get('digest')):
             self._cache.record(key, {'digest': (digest := isolated(self._ids, lambda: Digests().of_picks(picks())))})
         return Input(digest, picks)

@@ -190,7 +190,7 @@ class _Planner:
         """A stage for what the Dockerfile does not define: an image, a named context or `scratch`."""
         if stage := self._planned.get((name, platform[0])):
             return stage
-        stage = Stage(name, None, {**self._platform_fields(*platform), 'config': {}})
+        stage = Stage(name, None, {**self._platform_fields(*platform), 'config': {'WorkingDir': '/'}})
         if isinstance(source := self._replaced(name), Context):
             stage.steps.append(Step(0, f'COPY --from={name} / /', Copy((Files(source, '/'),), '/')))
         elif source != 'scratch':

@@ -136,8 +136,11 @@ def _be_first(spec: Spec, owners: Owners, *, offline: bool) -> tuple[list[Any], 
         rootfs.enter(spec, tty=False)
     except mounts.MountError as e:
         raise BuildError(str(e)) from e
-    stubs = [(name, _identity(f'{upper}/{name}', owners)) for name, _ in walk(upper)]
+    cwd = os.path.realpath(spec['cwd']) + '/'  # it stays, also if it has just been made
+    stubs = [(name, _identity(f'{upper}/{name}', owners)) for name, _ in walk(upper) if not cwd.startswith(f'/{name}/')]
     close_inherited()
+    kernel.hide_abstract_sockets()  # they come with the machine's network: X11, D-Bus
+    host.write_file('/proc/self/comm', HOSTNAME)  # a command may stop all processes named python
     (attached, attach), (problems, problem) = os.pipe(), os.pipe()
     if (starter := os.fork()) == 0:
         os.close(attach)
@@ -163,6 +166,7 @@ def _start(spec: Spec, attached: int, problem: int, *, traced: bool) -> NoReturn
     """Start the command and wait for it. Why it has failed goes to the pipe `problem`."""
     why = ''
     try:
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
         os.read(attached, 1)
         if traced:
             tracer.install_filter()

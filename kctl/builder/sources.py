@@ -67,12 +67,14 @@ class Source:
 
     def pick(self, files: Files) -> list[Pick]:
         """The files that fit. A wildcard may find none. Raises BuildError, OSError."""
-        excluded = Patterns(files.exclude)
+        excluded, pattern = Patterns(files.exclude), _clean(files.pattern)
+        several = files.wildcards and has_wildcard(pattern)
         try:
             if files.parents:
                 return [self._with_parents(files, excluded)]
-            if has_wildcard(pattern := _clean(files.pattern)):
-                found = [(path, self.resolve(path) or self._resolve_parent(path)) for path in self._glob(pattern)]
+            if several:
+                paths = (path for path in self._glob(pattern) if not excluded.matches(posixpath.basename(path)))
+                found = [(path, self.resolve(path) or self._resolve_parent(path)) for path in paths]
             else:
                 found = [(pattern, self.resolve(pattern))]
             picks = [
@@ -83,7 +85,7 @@ class Source:
         except OSError as e:
             e.filename = str(e.filename).removeprefix(self._prefix)
             raise
-        if not picks and not has_wildcard(pattern):
+        if not picks and not several:
             raise self._missing(files.pattern)
         return picks
 

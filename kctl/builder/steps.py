@@ -42,6 +42,7 @@ class Files:
     exclude: tuple[str, ...] = ()
     parents: bool = False
     unpack: bool = False
+    wildcards: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -91,7 +91,9 @@ def build(session: Session, directory: str, **flags: Any) -> int:
                 with Path(flags['iidfile']).open('w') as out:
                     out.write(image.id)
     except BuildError as e:
-        raise CliError(f'{"standard input" if file == "-" else file}:{e.line}: {e}' if e.line else str(e)) from None
+        place = f'{"standard input" if file == "-" else file}:{e.line}: ' if e.line else ''
+        advice = '\n`kctl image prune` empties the cache of the builder.' if 'no space left' in str(e) else ''
+        raise CliError(f'{place}{e}{advice}') from None
     finally:
         signal.signal(signal.SIGTERM, previous)
     if quiet and not delivery.uses_standard_output:
@@ -102,7 +104,8 @@ def build(session: Session, directory: str, **flags: Any) -> int:
 @click.command('prune', cls=Verb)
 def prune() -> None:
     """Empty the cache of `kctl image build`, as soon as no build runs. The images on the nodes stay."""
-    say(f'Removed {builds.prune(Env.real()) / MB:.1f} MB.')
+    freed = builds.prune(Env.real(), lambda: warn('Waiting for a build to end.'))
+    say(f'Removed {freed / MB:.1f} MB.')
 
 
 def _find_dockerfile(directory: str, given: str | None) -> str:

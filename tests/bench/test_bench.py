@@ -51,9 +51,10 @@ def test_the_ingress_benchmark_compares_with_nginx():
 
 
 @pytest.mark.needs('busybox', 'nginx', 'wrk', 'userns')
-def test_the_image_benchmark_pulls_and_starts_a_container():
-    measured = {figure['case'] for figure in bench('images', '--case=pull', '--case=start') if figure['value']}
-    assert {'pull and unpack', 'start, plain process', 'start, image container'} <= measured
+def test_the_image_benchmark_pulls_builds_and_starts_a_container():
+    figures = bench('images', '--case=pull', '--case=build', '--case=start')
+    measured = {figure['case'] for figure in figures if figure['value']}
+    assert {'pull and unpack', 'rebuild', 'start, plain process', 'start, image container'} <= measured
 
 
 @pytest.mark.needs('busybox', 'gosu', 'postgres', 'userns')

@@ -25,7 +25,7 @@ RESOLVE_NO_MAGICLINKS, RESOLVE_NO_SYMLINKS, RESOLVE_BENEATH, RESOLVE_IN_ROOT = 2
 AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 _MNT_DETACH, _MOUNT_ATTR_IDMAP = 2, 0x100000
-_SOL_SOCKET = 1
+_SOL_SOCKET, _LANDLOCK_SCOPE_ABSTRACT = 1, 1
 _FS_CLOEXEC, _FSCONFIG_SET_FLAG, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 0, 1, 6
 _SECCOMP_SET_MODE_FILTER, _SECCOMP_SPEC_ALLOW, _SECCOMP_NEW_LISTENER = 1, 4, 8
 _SIGCHLD = int(signal.SIGCHLD)
@@ -186,6 +186,19 @@ def filter_calls(program: bytes, *, listen: bool = False) -> int:
     described = ctypes.byref(_Filter(len(program) // 8, program))
     listener = _done(_syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags, described), 'seccomp')
     return listener if listen else -1
+
+
+def hide_abstract_sockets() -> bool:
+    """Keep the caller and its descendants from the abstract Unix sockets of other processes. Raises OSError.
+
+    Returns False without Landlock's scopes, which came with Linux 6.12. Source: landlock(7).
+    """
+    scoped = struct.pack('3Q', 0, 0, _LANDLOCK_SCOPE_ABSTRACT)
+    if (rules := _syscall(NUMBERS['landlock_create_ruleset'], scoped, ctypes.c_long(len(scoped)), 0)) < 0:
+        return False
+    _done(_syscall(NUMBERS['landlock_restrict_self'], rules, 0), 'Landlock')
+    os.close(rules)
+    return True
 
 
 def trace(request: int, tid: int, address: int = 0, data: int | bytearray = 0) -> None:

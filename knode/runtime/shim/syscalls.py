@@ -35,7 +35,7 @@ TABLE: dict[str, tuple[int, int | None]] = {
     'access': (21, None), 'creat': (85, None), 'faccessat': (269, 48), 'faccessat2': (439, 439), 'fsetxattr': (190, 7),
     'getgroups': (115, 158), 'lsetxattr': (189, 6), 'mkdir': (83, None), 'mkdirat': (258, 34), 'mknod': (133, None),
     'mknodat': (259, 33), 'open': (2, None), 'openat': (257, 56), 'setxattr': (188, 5), 'symlink': (88, None),
-    'symlinkat': (266, 36),
+    'symlinkat': (266, 36), 'landlock_create_ruleset': (444, 444), 'landlock_restrict_self': (446, 446),
 }  # fmt: skip
 """Name → (x86-64, aarch64); None: that architecture has no such call."""
 AUDIT_ARCHES = (0xC000003E, 0xC00000B7)

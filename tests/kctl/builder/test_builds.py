@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import gzip
 import lzma
 import os
 import signal
+import socket
+import subprocess
+import sys
 import threading
 from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler
@@ -76,8 +80,8 @@ RUN --mount=type=cache,target=/root/.cache/x,uid=3,sharing=locked echo $ROUND >>
 RUN --mount=type=secret,id=token --mount=type=secret,id=token,env=TOKEN --mount=type=secret,id=absent \
     cat /run/secrets/token && echo " $TOKEN" && ls /run/secrets > /secrets && echo "$HTTP_PROXY" | wc -c > /proxy
 RUN --mount=target=/in --mount=source=a,target=/rw,rw --mount=from=tools,source=/home,target=/stage \
-    --mount=type=tmpfs,target=/scratch,size=1m --network=none <<END
-ls -A /in; cat /stage/note; echo changed > /rw; touch /scratch/x; touch /in/x || echo read-only
+    --mount=source=[id],target=/id --mount=type=tmpfs,target=/scratch,size=1m --network=none <<END
+ls -A /in; cat /id /stage/note; echo changed > /rw; touch /scratch/x; touch /in/x || echo read-only
 grep -c : /proc/net/dev; sleep 600 &
 END
 RUN <<'A' cat > /here && <<B cat >> /here
@@ -94,13 +98,15 @@ END
 
 @pytest.mark.parametrize('ids', ALL_IDS)
 def test_mounts_are_there_for_their_step_and_leave_nothing_in_the_image(project):
-    project.write({'a': 'a', 'ignored': '', '.dockerignore': 'ignored\n.*\nDockerfile', '.kubeling/key': ''})
+    project.write(
+        {'a': 'a', '[id]': 'literal\n', 'ignored': '', '.dockerignore': 'ignored\n.*\nDockerfile', '.kubeling/key': ''}
+    )
     project.env['TOKEN'] = secret = hushed('builder')
     flags = '--secret', 'id=token,env=TOKEN', '--build-arg', f'http_proxy={secret}'
     project.build(MOUNTS, *flags, '--build-arg', 'ROUND=1')
     image = project.build(MOUNTS, *flags, '--build-arg', 'ROUND=2')
     assert [line[4:] for line in project.log.splitlines() if line.startswith('  | ') and 'touch' not in line] == [
-        '**** ****', 'a', 'from-stage', 'read-only', '1',
+        '**** ****', '[id]', 'a', 'literal', 'from-stage', 'read-only', '1',
     ]  # fmt: skip
     assert image.layers[2:] == [['owner', 'rounds'], ['proxy', 'secrets'], ['here']]
     assert [image.lines(f'/{name}') for name in ('rounds', 'owner', 'secrets', 'proxy', 'here')] == [
@@ -117,7 +123,7 @@ ARG WHO=world URL
 WORKDIR /app
 COPY . all
 COPY src/*.py nothing* python/
-COPY --exclude=*.py src rest
+COPY --exclude=*.py src src/a.* rest
 COPY --parents src/./deep/*.txt src/a.py /parents/
 COPY absolute renamed
 COPY <<hello <<-'raw' texts/
@@ -143,7 +149,7 @@ def web(project):
 
 def test_copy_and_add_take_files_only_from_the_context_and_put_them_only_into_the_image(project, web):
     (outside := project.folder / 'outside').mkdir()
-    archive = tar([directory('.', mode=0o700), Entry('../up', uid=9), link('out', str(outside))])
+    archive = tar([directory('.', mode=0o700), Entry(''), Entry('../up', uid=9), link('out', str(outside))])
     project.write({'src/a.py': 'a', 'src/b.md': '', 'src/deep/c.txt': '', 'logs/x': '', 'logs/keep': ''})
     project.write({'files.tar.gz': gzip.compress(archive), 'files.tar.xz': lzma.compress(tar([Entry('x')]))})
     project.write({'.dockerignore': '\ufeff# all\r\nlogs\r\n!logs/keep\r\nD*\r\n', '.kubeling/key': ''})
@@ -161,6 +167,23 @@ def test_copy_and_add_take_files_only_from_the_context_and_put_them_only_into_th
     modes = image.below('/app')
     assert [modes[name] for name in ('unpacked', 'unpacked/up', 'fetched/a.py')] == ['0:0 755', '9:0 755', '0:0 600']
     assert (image.below(str(outside)), os.listdir(outside)) == ({'x': '3:4 755'}, [])
+
+
+CONNECT = """
+FROM {image}
+RUN python3 -c "import socket; print(socket.socket(socket.AF_UNIX).connect_ex('\\0{name}'))" > /result
+"""
+HAS_SCOPES = 'import ctypes; exit(ctypes.CDLL(None).syscall(444, None, 0, 1) < 6)'
+
+
+@pytest.mark.needs('minutes')
+def test_a_command_reaches_no_abstract_socket_of_the_machine_if_the_kernel_can_prevent_it(project, registry):
+    scoped = subprocess.run([sys.executable, '-c', HAS_SCOPES], check=False).returncode == 0
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind('\0' + (name := f'kubeling-test-{os.getpid()}'))
+        listener.listen()
+        image = project.build(CONNECT.format(image=registry.image('small-python'), name=name))
+    assert image.lines('/result') == [str(errno.EPERM if scoped else 0)]
 
 
 CACHED = """
@@ -190,6 +213,11 @@ def test_a_step_runs_again_only_if_what_it_reads_has_changed_or_the_cache_has_lo
     assert (second.lines('/random'), second.lines('/last')) == (first.lines('/random'), ['2'])
     blobs = {f'sha256:{blob.name}' for blob in project.cache.glob('v1/blobs/*')}
     assert set(first.document['rootfs']['diff_ids']) - blobs == {first.document['rootfs']['diff_ids'][-1]}
+
+
+@pytest.mark.needs('minutes')
+def test_a_working_directory_that_the_layers_lack_is_created_by_the_next_command(project):
+    assert '/gone' in project.build('FROM base\nWORKDIR /gone\nRUN rm -r /gone\nRUN true').files
 
 
 def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output(project):

@@ -80,6 +80,7 @@ def test_a_stage_inherits_arguments_and_runs_the_triggers_of_its_base_once():
     [trigger] = [step.action for step in second.steps if step.action]
     assert (trigger.argv, trigger.env['VERSION'], trigger.user) == (('bash', '-c', 'late\n'), '1', 'app:1')
     assert (third.steps, third.config['Cmd'], 'OnBuild' in third.config) == ([], ['a'], False)
+    assert planned('FROM scratch')[-1].config == {'Env': [f'PATH={PATH}'], 'WorkingDir': '/'}
     assert planned('FROM triggering')[-1].config == {'Env': [f'PATH={PATH}', 'FIRED=yes']}
 
 
