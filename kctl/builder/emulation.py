@@ -19,7 +19,8 @@ from functools import partial
 from typing import NamedTuple
 
 from kctl.builder.errors import BuildError
-from kctl.builder.owners import ATTRIBUTE, ROOT, Owner, note, noted
+from kctl.builder.owners import ROOT, Owner, note, noted
+from knode.images.layers.apply import OWNER
 from knode.runtime.shim import credentials, kernel
 from knode.runtime.shim.credentials import UNCHANGED, Credentials
 from knode.runtime.shim.single_user import SO_PEERCRED
@@ -255,7 +256,7 @@ class Emulation:
 
     def _set_attribute(self, t: Thread, call: str, arguments: Sequence[int]) -> Answer:
         """A program that copies attributes must not copy the owner with them."""
-        return 0 if t.text(arguments[1]) == ATTRIBUTE else None
+        return 0 if t.text(arguments[1]) == OWNER else None
 
     # --- calls for ids
 

@@ -11,7 +11,8 @@ import os
 import stat
 from dataclasses import dataclass
 
-ATTRIBUTE = 'user.kubeling.owner'
+from knode.images.layers.apply import OWNER
+
 ROOT = (0, 0)
 Owner = tuple[int, int]
 
@@ -19,7 +20,7 @@ Owner = tuple[int, int]
 def noted(path: str, *, follow: bool = False) -> Owner | None:
     """The owner in a file's attribute; None if it has none. Raises OSError if there is no such file."""
     try:
-        uid, gid = map(int, os.getxattr(path, ATTRIBUTE, follow_symlinks=follow).split(b':'))
+        uid, gid = map(int, os.getxattr(path, OWNER, follow_symlinks=follow).split(b':'))
     except ValueError:
         return None
     except OSError as e:
@@ -33,9 +34,9 @@ def note(path: str, owner: Owner, *, follow: bool = False) -> bool:
     """Put the owner into a file's attribute. Returns False if the file cannot have one. Raises OSError."""
     try:
         if owner == ROOT:
-            os.removexattr(path, ATTRIBUTE, follow_symlinks=follow)
+            os.removexattr(path, OWNER, follow_symlinks=follow)
         else:
-            os.setxattr(path, ATTRIBUTE, b'%d:%d' % owner, follow_symlinks=follow)
+            os.setxattr(path, OWNER, b'%d:%d' % owner, follow_symlinks=follow)
     except OSError as e:
         if e.errno not in {errno.ENODATA, errno.EPERM, errno.ENOTSUP}:
             raise
@@ -52,7 +53,7 @@ def attributes(path: str) -> dict[str, bytes]:
             raise
         return {}
     wanted = (name for name in sorted(names) if name.startswith(('user.', 'security.capability')))
-    own = ('user.overlay.', ATTRIBUTE)
+    own = ('user.overlay.', OWNER)
     return {name: os.getxattr(path, name, follow_symlinks=False) for name in wanted if not name.startswith(own)}
 
 

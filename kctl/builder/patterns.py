@@ -72,7 +72,7 @@ class Patterns:
         """Raises BuildError."""
         texts = [(not line.startswith('!'), line.removeprefix('!').strip()) for line in map(str.strip, lines)]
         rules = [(chosen, posixpath.normpath(text).lstrip('/')) for chosen, text in texts if text]
-        self._runs = [
+        self._runs: list[tuple[bool, Callable[[str], bool]]] = [
             (chosen, _test(f'(?:{"|".join(_expression(text) for _, text in run)})(?:/.*)?'))
             for chosen, run in groupby(rules, key=lambda rule: rule[0])
         ][::-1]

@@ -93,7 +93,7 @@ class Source:
         if self._owners:
             return BuildError(f'{name} does not exist in the stage or image')
         if self._ignored.matches(path := _clean(name)):
-            return BuildError(f'{name} is excluded from the context by .dockerignore')
+            return BuildError(f'{name} is excluded from the context, by .dockerignore or because it is in .kubeling')
         if name.startswith('../') or os.path.islink(self._prefix + path):
             return BuildError(f'{name} leads to no file inside the context')
         return BuildError(f'{name} does not exist in the context')

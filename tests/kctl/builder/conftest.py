@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from knode.images.layers.removal import remove_tree
+from scripts.lab.localcluster import OFFLINE
 from tests.containers.conftest import ORDINARY
 from tests.registry import recipes
 from tests.registry.archives import docker_save
@@ -87,7 +88,7 @@ class Project:
         self.folder, self.context, self.cache, self.base = folder, folder / 'context', cache, base
         self.context.mkdir()
         self.env = {'PATH': os.environ['PATH'], 'HOME': str(folder), 'KUBELING_BUILD_CACHE': str(cache)}
-        self.env |= {'KUBELING_BUILD_IDS': ids, 'PYTHONPATH': str(Path(__file__).parents[3])}
+        self.env |= {'KUBELING_BUILD_IDS': ids, 'PYTHONPATH': str(Path(__file__).parents[3]), **OFFLINE}
         users = {'single': ORDINARY, 'range': subordinate.prefix(folder / 'tools'), 'root': ()}
         self.prefix = users[ids] if os.geteuid() == 0 else ()
 
