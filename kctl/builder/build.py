@@ -116,7 +116,7 @@ class Builder:
                     continue
                 number += 1
                 with at(step.line), self._progress.step(f'[{f"{stage.name} {number}".lstrip()}/{count}] {step.text}'):
-                    state = self._change(state, step)
+                    state = self._change(state, step, last=stage is stages[-1] and number == count)
             self._done[stage] = state
         state = self._done[stages[-1]]
         if not state.layers:  # a container needs one
@@ -167,8 +167,8 @@ class Builder:
         entry = {'created': self._time(state), 'created_by': step.text} | ({} if layer else {'empty_layer': True})
         return replace(state, layers=(*state.layers, layer) if layer else state.layers, history=(*state.history, entry))
 
-    def _change(self, state: State, step: Step) -> State:
-        """Do a step that may change files, or find its result in the cache."""
+    def _change(self, state: State, step: Step, *, last: bool) -> State:
+        """Do a step that may change files, or find its result in the cache. last: no step will run on its layer."""
         assert step.action is not None
         facts, work = self._run(step.action) if isinstance(step.action, Run) else self._copy(step.action)
         key = key_of(self._ids, state.key, facts)
@@ -176,7 +176,8 @@ class Builder:
         if result and (not result['layer'] or self.cache.has_blob(*result['layer'][:2])):
             self._progress.say('  cached')
         else:
-            made, stale = isolated(self._ids, partial(self._in_draft, state.layers, work), self._progress.output)
+            in_draft = partial(self._in_draft, state.layers, work, keep=not last)
+            made, stale = isolated(self._ids, in_draft, self._progress.output)
             result = {'layer': made, 'created': _text(self.cache.env.clock.wall())}
             if not stale:
                 self.cache.record(key, result)
@@ -185,10 +186,10 @@ class Builder:
             raise BuildError(f'the image would have more than {LAYERS_MAX} layers')
         return self._after(replace(state, key=key_of(key, layer), created=result['created']), step, layer)
 
-    def _in_draft(self, below: Sequence[Layer], work: Work) -> tuple[Layer | None, bool]:
+    def _in_draft(self, below: Sequence[Layer], work: Work, *, keep: bool) -> tuple[Layer | None, bool]:
         stack, draft = self._trees.stack(below), self.cache.draft()
         links, stale = work(stack, draft)
-        return self._trees.commit(draft, below, links), stale
+        return self._trees.commit(draft, below, links, keep=keep), stale
 
     def _input(self, source: Files | Inline | Download) -> Input:
         return self.inputs.of(source, lambda stage: self._done[stage].layers)

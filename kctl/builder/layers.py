@@ -85,13 +85,17 @@ class Trees:
         mount = {'source': empty, 'sub_path': '', 'layers': stack.directories}
         return Source(next(mounts.separate([mount])) if layers else os.open(empty, os.O_PATH), owners=stack.owners)
 
-    def commit(self, draft: Path, below: Sequence[Layer], links: dict[str, Owner]) -> Layer | None:
-        """Make a layer of a step's changes; None if it has made none."""
+    def commit(self, draft: Path, below: Sequence[Layer], links: dict[str, Owner], *, keep: bool) -> Layer | None:
+        """Make a layer of a step's changes; None if it has made none.
+
+        keep:  the draft becomes the layer's tree, which takes a sync of the whole file system.
+        """
         if not os.listdir(draft / FILES):
             return None
         digest, size = images.store(self._cache, _pack(str(draft / FILES), Owners(self._real, links)))
         layer = Layer(digest, size, digest)
-        self._add(draft, self._paths([*below, layer])[-1], {'bytes': disk_bytes(draft / FILES), 'links': links})
+        if keep:
+            self._add(draft, self._paths([*below, layer])[-1], {'bytes': disk_bytes(draft / FILES), 'links': links})
         return layer
 
     def _paths(self, layers: Sequence[Layer]) -> list[Path]:

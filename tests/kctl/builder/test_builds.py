@@ -171,7 +171,7 @@ def test_copy_and_add_take_files_only_from_the_context_and_put_them_only_into_th
 
 CONNECT = """
 FROM {image}
-RUN python3 -c "import socket; print(socket.socket(socket.AF_UNIX).connect_ex('\\0{name}'))" > /result
+RUN python3 -c "import socket; print(socket.socket(socket.AF_UNIX).connect_ex('\\0{name}'))"
 """
 HAS_SCOPES = 'import ctypes; exit(ctypes.CDLL(None).syscall(444, None, 0, 1) < 6)'
 
@@ -182,8 +182,8 @@ def test_a_command_reaches_no_abstract_socket_of_the_machine_if_the_kernel_can_p
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind('\0' + (name := f'kubeling-test-{os.getpid()}'))
         listener.listen()
-        image = project.build(CONNECT.format(image=registry.image('small-python'), name=name))
-    assert image.lines('/result') == [str(errno.EPERM if scoped else 0)]
+        log = project.run(*project.words(CONNECT.format(image=registry.image('small-python'), name=name)))
+    assert f'  | {errno.EPERM if scoped else 0}' in log.splitlines()
 
 
 CACHED = """
