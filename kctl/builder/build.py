@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import os
+import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -74,11 +75,12 @@ def available_ids() -> Ids:
 
 @contextmanager
 def builder(env: Env, options: Options, progress: Progress) -> Iterator[Builder]:
-    """A builder with the cache, which is trimmed when the block ends. Raises BuildError."""
+    """A builder with the cache, which is trimmed when the block ends, also by SIGTERM. Raises BuildError."""
     most_bytes, best = caches.size_bytes(), available_ids()
     if (chosen := os.environ.get(IDS_VARIABLE) or best) not in {best, Ids.SINGLE}:
         raise BuildError(f'{IDS_VARIABLE} must be {" or ".join(dict.fromkeys((best, Ids.SINGLE)))} on this machine')
     with at(0), caches.opened(env) as cache, ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         began_ns = cache.draft().stat().st_mtime_ns
         stack.callback(isolated, best, partial(remove, str(cache.drafts)))
         stack.callback(cache.trim, most_bytes, kept_since_ns=began_ns)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import os
-import signal
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -75,7 +74,6 @@ OUTPUTS = ('oci', 'docker', 'local', 'registry')
 def build(session: Session, directory: str, **flags: Any) -> int:
     """Build an image from a Dockerfile and the files in DIRECTORY, and load it into the nodes."""
     env, quiet, file = Env.real(), flags['quiet'] or flags['progress'] == 'quiet', ''
-    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         with at(0):
             file = _find_dockerfile(directory, flags['file'])
@@ -94,8 +92,6 @@ def build(session: Session, directory: str, **flags: Any) -> int:
         place = f'{"standard input" if file == "-" else file}:{e.line}: ' if e.line else ''
         advice = '\n`kctl image prune` empties the cache of the builder.' if 'no space left' in str(e) else ''
         raise CliError(f'{place}{e}{advice}') from None
-    finally:
-        signal.signal(signal.SIGTERM, previous)
     if quiet and not delivery.uses_standard_output:
         say(image.id)
     return code

@@ -74,7 +74,7 @@ FROM base AS tools
 RUN echo from-stage > /home/note
 
 FROM base
-ARG ROUND
+ARG ROUND NET
 RUN --mount=type=cache,target=/root/.cache/x,uid=3,sharing=locked echo $ROUND >> /root/.cache/x/rounds && \
     cp /root/.cache/x/rounds /rounds && stat -c %u /root/.cache/x > /owner
 RUN --mount=type=secret,id=token --mount=type=secret,id=token,env=TOKEN --mount=type=secret,id=absent \
@@ -82,7 +82,7 @@ RUN --mount=type=secret,id=token --mount=type=secret,id=token,env=TOKEN --mount=
 RUN --mount=target=/in --mount=source=a,target=/rw,rw --mount=from=tools,source=/home,target=/stage \
     --mount=source=[id],target=/id --mount=type=tmpfs,target=/scratch,size=1m --network=none <<END
 ls -A /in; cat /id /stage/note; echo changed > /rw; touch /scratch/x; touch /in/x || echo read-only
-grep -c : /proc/net/dev; sleep 600 &
+test $(readlink /proc/self/ns/net) = "$NET" || echo offline; sleep 600 &
 END
 RUN <<'A' cat > /here && <<B cat >> /here
 $ROUND
@@ -103,10 +103,11 @@ def test_mounts_are_there_for_their_step_and_leave_nothing_in_the_image(project)
     )
     project.env['TOKEN'] = secret = hushed('builder')
     flags = '--secret', 'id=token,env=TOKEN', '--build-arg', f'http_proxy={secret}'
+    flags += '--build-arg', f'NET={os.readlink("/proc/self/ns/net")}'
     project.build(MOUNTS, *flags, '--build-arg', 'ROUND=1')
     image = project.build(MOUNTS, *flags, '--build-arg', 'ROUND=2')
     assert [line[4:] for line in project.log.splitlines() if line.startswith('  | ') and 'touch' not in line] == [
-        '**** ****', '[id]', 'a', 'literal', 'from-stage', 'read-only', '1',
+        '**** ****', '[id]', 'a', 'literal', 'from-stage', 'read-only', 'offline',
     ]  # fmt: skip
     assert image.layers[2:] == [['owner', 'rounds'], ['proxy', 'secrets'], ['here']]
     assert [image.lines(f'/{name}') for name in ('rounds', 'owner', 'secrets', 'proxy', 'here')] == [
@@ -228,7 +229,7 @@ def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output
     assert not os.listdir(project.cache / 'v1/drafts')
 
 
-@pytest.mark.parametrize('number', [pytest.param(signal.SIGINT, marks=pytest.mark.needs('minutes')), signal.SIGKILL])
+@pytest.mark.parametrize('number', [pytest.param(signal.SIGTERM, marks=pytest.mark.needs('minutes')), signal.SIGKILL])
 def test_a_build_that_is_interrupted_beside_another_leaves_no_process_and_a_usable_cache(project, number):
     with project.start(*project.words('FROM base\nRUN touch /a; setsid sleep 600 & echo waiting; sleep 600')) as build:
         assert '  | waiting\n' in iter(build.stdout.readline, '')
