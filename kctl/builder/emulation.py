@@ -59,7 +59,8 @@ PEER = {1: socket.SOL_SOCKET, 2: SO_PEERCRED}
 ALWAYS = (*STATS, *CHOWNS, *ACCESSES, *sorted(CREATIONS.keys() - OPENS.keys()), *GETTERS, *SETTERS, *ATTRIBUTE_SETTERS)
 
 Answer = int | Callable[[int], None] | None
-"""The result in place of the kernel's; or what to do with the kernel's if it succeeds; or None to leave it alone."""
+"""The result in place of the kernel's; or None to leave the call alone; or what to do with its result if it succeeds.
+Such a call must not block, because all others wait for it."""
 
 
 class Thread(Tracee):
@@ -198,8 +199,11 @@ class Emulation:
 
     def _stat(self, t: Thread, call: str, arguments: Sequence[int]) -> Answer:
         file = _locate(t, STATS[call], arguments)
-        if (owner := self._owner(str(file), follow=file.follow)) == ROOT:
-            return None
+        try:
+            if (owner := self._owner(str(file), follow=file.follow)) == ROOT:
+                return None
+        except FileNotFoundError:  # wait for the result, so that the file is not created meanwhile and seen as root's
+            return (lambda _: None) if t.ids.uids.effective else None
         at, offset = OWNER_PLACES[call]
         return lambda _: kernel.write_memory(t.tid, arguments[at] + offset, struct.pack('II', *owner))
 
@@ -241,15 +245,17 @@ class Emulation:
         file, opens = _locate(t, CREATIONS[call], arguments), call.startswith(('open', 'creat'))
         path, uid, gid = str(file), t.ids.uids.effective, t.ids.gids.effective
         parent = path if flags & _TEMPORARY else os.path.dirname(path.rstrip('/'))
-        if os.stat(parent).st_mode & stat.S_ISGID:
+        has_parent = os.path.isdir(parent)
+        if has_parent and os.stat(parent).st_mode & stat.S_ISGID:
             gid = self._owner(parent)[1]
         if (uid, gid) == ROOT or path.startswith(f'/proc/{t.tid}/root/proc/'):
             return None
-        if not flags & _TEMPORARY and os.access(path, os.F_OK, follow_symlinks=opens):
-            writes = opens and flags & os.O_ACCMODE and not flags & os.O_EXCL
-            return -errno.EACCES if writes and not self._allows(t, path, os.W_OK) else None
-        if not self._allows(t, parent, os.W_OK | os.X_OK):
-            return -errno.EACCES
+        if flags & _TEMPORARY or not os.access(path, os.F_OK, follow_symlinks=opens):
+            if has_parent and not self._allows(t, parent, os.W_OK | os.X_OK):
+                return -errno.EACCES
+        elif opens and not flags & os.O_EXCL:
+            return -errno.EACCES if flags & os.O_ACCMODE and not self._allows(t, path, os.W_OK) else None
+        # The call may succeed although it would fail now, since renames and removals are not traced.
         if opens:
             return lambda fd: self._set_owner(File(f'/proc/{t.tid}/fd/{fd}', '', follow=True), (uid, gid))
         return lambda _: self._set_owner(file._replace(follow=False), (uid, gid))

@@ -35,6 +35,10 @@ class Tracer:
         self._calls, self._threads, self._first = calls, calls.threads, first
         self._unannounced: set[int] = set()
         """New threads that have stopped before their parents reported them."""
+        self._awaited = 0
+        """The thread whose call has to be completed first: a file that it has created has no owner until then."""
+        self._waiting: dict[int, Thread] = {}
+        """The threads that have stopped at a call, in the order of their arrival."""
         self._threads[first] = Thread(first)
         try:
             self._threads[first].seize_filtered()
@@ -47,6 +51,9 @@ class Tracer:
         """Answer calls until the first child has ended, and return its status."""
         while True:
             tid, status = os.waitpid(-1, tracing.ALL_CHILDREN)
+            self._waiting.pop(tid, None)
+            if tid == self._awaited:
+                self._awaited = 0
             if os.WIFSTOPPED(status):
                 with suppress(ProcessLookupError):  # killed meanwhile
                     self._stopped(tid, os.WSTOPSIG(status), status >> 16)
@@ -55,6 +62,9 @@ class Tracer:
             else:
                 self._threads.pop(tid, None)
                 self._unannounced.discard(tid)
+            while self._waiting and not self._awaited:
+                with suppress(ProcessLookupError):
+                    self._enter(self._waiting.pop(next(iter(self._waiting))))
 
     def _stopped(self, tid: int, number: int, event: int) -> None:
         if event == tracing.EXEC:  # the thread has taken the id of its process
@@ -64,7 +74,7 @@ class Tracer:
         if (thread := self._threads.get(tid)) is None:
             self._unannounced.add(tid)
         elif event == tracing.FILTERED:
-            self._enter(thread)
+            self._waiting[tid] = thread
         elif number == tracing.AT_CALL:
             if (result := thread.stop().value) >= 0:
                 with suppress(FileNotFoundError, NotADirectoryError):  # another process has already removed it
@@ -83,6 +93,7 @@ class Tracer:
         if callable(answer):
             thread.afterwards = answer
             thread.resume()
+            self._awaited = thread.tid
             return
         if answer is not None:
             thread.skip(answer)

@@ -69,6 +69,21 @@ def test_files_get_the_owners_that_commands_and_flags_give_them(project):
     assert not [member.pax_headers for member in image.files.values() if 'kubeling' in str(member.pax_headers)]
 
 
+RACE = r"""
+FROM base
+USER user
+RUN for d in $DIRECTORIES; do \
+      for n in 1 2 3; do until true > /tmp/$d/$n; do :; done 2>> /dev/shm/errors & done; mkdir /tmp/$d; wait; \
+    done; ! grep -m 1 denied /dev/shm/errors
+"""
+
+
+@pytest.mark.needs('minutes')
+def test_a_new_directory_has_its_owner_as_soon_as_another_process_can_see_it(project):
+    made = project.build(RACE.replace('$DIRECTORIES', ' '.join(map(str, range(60))))).below('/tmp')
+    assert (len(made), set(made.values())) == (240, {'1000:1000 755', '1000:1000 644'})
+
+
 MOUNTS = r"""
 FROM base AS tools
 RUN echo from-stage > /home/note
