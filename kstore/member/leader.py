@@ -46,6 +46,19 @@ class Leader:
         self._tickets = tickets
         self._contention = Contention(fsm, tickets, barrier, self._propose)
         self._services = {Op.WRITE: self.write, **services}
+        space.on_disk_full = self._hand_over
+
+    def _hand_over(self) -> None:
+        """Let another member lead, because this one's full disk would refuse the puts of all.
+
+        It is tried once for each time that the disk fills, so leadership comes to rest if all disks are full.
+        """
+        if not self._node.is_leader:
+            return
+        status = self._node.status()
+        others = [m for m in status.conf.voters if m != status.leader and m in status.peers and status.peers[m].active]
+        if others:
+            self._node.transfer_leader(max(others, key=lambda m: status.peers[m].match))
 
     def serve(self, ticket: Ticket) -> None:
         try:

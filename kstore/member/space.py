@@ -9,7 +9,7 @@ because they are needed to free space. Each member checks its own tables, and th
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import structlog
@@ -38,6 +38,8 @@ class Space:
         self.over_quota = False
         self.low = False
         self.disk_full = False
+        self.on_disk_full: Callable[[], None] = lambda: None
+        """Called once each time that the disk becomes full."""
 
     @property
     def full(self) -> bool:
@@ -73,7 +75,8 @@ class Space:
         """Raise the alarm that the disk was full during a flush."""
         if not self.disk_full:
             log.error('disk is full, puts are refused', err=str(error))
-        self.disk_full = True
+            self.disk_full = True
+            self.on_disk_full()
 
     def admit(self, command: bytes) -> None:
         """Raise NoSpace for a command that needs room while there is none."""

@@ -133,6 +133,22 @@ async def test_a_full_disk_stops_puts_and_nothing_else_and_ends_by_itself(
     assert status['durable_index'] <= status['applied_index']
 
 
+@simulated(3)
+@pytest.mark.parametrize('are_all_full', [False, True])
+async def test_a_leader_whose_tables_cannot_be_written_hands_over_once(store: Simulated, are_all_full: bool):
+    old, client = store.leader(), await store.etcd()
+    for machine in store.machines if are_all_full else [old]:
+        machine.image.error = OSError(errno.ENOSPC, 'no room for the tables')
+    await client.call('KV/Put', key=b'a')
+    await asyncio.sleep(5.0)
+    term = store.member.node.term
+    if not are_all_full:
+        assert store.leader() is not old
+        await client.call('KV/Put', key=b'b')
+    await asyncio.sleep(5.0)
+    assert store.member.node.term == term
+
+
 async def test_all_members_have_the_same_hash_and_one_that_differs_stops_serving(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
