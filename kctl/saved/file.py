@@ -123,8 +123,8 @@ def _index(fd: int) -> Index:
     own = Part(*TRAILER.unpack(trailer)[:-1])
     if own.at + own.packed != end or not parts.is_intact(fd, own):
         raise Damaged('its index is not where or what its end says')
-    with parts.reading(fd, own) as content:
-        if len(text := content.read(INDEX_BYTES_MAX + 1)) > INDEX_BYTES_MAX:
+    with parts.reading(fd, own) as source:
+        if len(text := source.read(INDEX_BYTES_MAX + 1)) > INDEX_BYTES_MAX:
             raise Damaged(f'its index has more than {INDEX_BYTES_MAX >> 20} MiB')
     if len(text) != own.room:
         raise Damaged('its index is not where or what its end says')
