@@ -36,6 +36,12 @@ class FakeRegistry:
     def is_incomplete(self, reference):
         return False
 
+    def hosted(self, reference):
+        return None
+
+    def lacks_pushed(self, reference):
+        return False
+
     async def why_not(self, reference):
         return self.out_of_reach
 
