@@ -13,8 +13,8 @@ from kctl.api.http import Http
 from kctl.backup.file import Writer, writing
 from kctl.backup.volumes import TORN, Fleet
 from kctl.errors import Refused, Unreachable
-from kctl.local.components import SECRET_KEYS, TOKEN_KEY
 from kctl.local.layout import ClusterError, Layout
+from kctl.local.plan import SECRET_KEYS, TOKEN_KEY
 from kctl.machines.keys import SharedKeys
 from kctl.machines.members import store_client
 from kctl.machines.plan import plan_of

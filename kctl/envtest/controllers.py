@@ -14,9 +14,9 @@ from kcore import tasks
 from kcore.contracts.private import CLUSTER_CIDR
 from kcore.env import Env
 from kcore.process import Ready
-from kctl.local.components import MANAGER, SCHEDULER, SIMULATOR
 from kctl.local.credentials import Leaf, kubeconfig
 from kctl.local.pki import Authority
+from kctl.local.plan import MANAGER, SCHEDULER, SIMULATOR
 from knode.fleet import simulator
 from knode.fleet.config import FleetConfig
 

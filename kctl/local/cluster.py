@@ -18,7 +18,7 @@ from kcore.contracts import simulation
 from kcore.env import Env
 from kctl.local import claims, clusters, configfile, intact, network
 from kctl.local.clusters import SUPERVISOR
-from kctl.local.components import Component, Plan, everyone
+from kctl.local.components import Component, everyone
 from kctl.local.images import parse_sources
 from kctl.local.layout import (
     API_PROCESSES_MAX,
@@ -33,6 +33,7 @@ from kctl.local.layout import (
     Layout,
     join,
 )
+from kctl.local.plan import Plan
 from kctl.local.processes import in_a_fork
 from kctl.local.stopping import stop_leftovers
 from knode.node.linux import userns

@@ -17,9 +17,9 @@ from kclient.kubefile import SECTIONS
 from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.local.components import ADMIN
 from kctl.local.credentials import ALIAS
 from kctl.local.layout import ClusterError, Layout
+from kctl.local.plan import ADMIN
 
 CA_FILE = 'ca.crt'
 _SHORT = re.compile(rf'{ALIAS}(-\d+)?')

@@ -13,8 +13,8 @@ from kcore.env import Env
 from kcore.features.choice import Wish
 from kcore.features.gates import DEFAULT
 from kctl.local import clusters, hints, moving, repair, rotation, status
-from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
+from kctl.local.plan import Plan
 from kctl.local.progress import Progress
 
 

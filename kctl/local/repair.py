@@ -17,9 +17,10 @@ import psutil
 
 from kcore.env import Env
 from kctl.local import clusters, intact
-from kctl.local.components import Plan, name_of
+from kctl.local.components import name_of
 from kctl.local.layout import ClusterError, Layout, join
 from kctl.local.lock import exclusive
+from kctl.local.plan import Plan
 from kctl.local.processes import running
 from kctl.local.progress import Progress
 from kstore.client import StoreClient

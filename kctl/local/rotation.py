@@ -14,9 +14,9 @@ from kcore.env import Env
 from kctl.api.http import for_command
 from kctl.api.jointokens import PUBLIC, publish, token_secrets
 from kctl.errors import Refused, Unreachable
-from kctl.local.components import Plan
 from kctl.local.layout import Layout
 from kctl.local.lock import exclusive
+from kctl.local.plan import Plan
 
 
 def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> Iterator[str]:

@@ -21,9 +21,10 @@ from kcore.meta.times import human_duration
 from kctl.local import clusters, release
 from kctl.local.backups.journal import Journal
 from kctl.local.capabilities import tables
-from kctl.local.components import Component, Plan, everyone, name_of
+from kctl.local.components import Component, everyone, name_of
 from kctl.local.credentials import RENEW_BEFORE_DAYS
 from kctl.local.layout import ClusterError, Layout, join
+from kctl.local.plan import Plan
 from kctl.local.processes import running
 from kctl.printers import aligned
 from kstore.client import StoreClient

@@ -11,9 +11,10 @@ from pathlib import Path
 
 from kcore.env import Env
 from kctl.local.backups.schedule import Scheduler
-from kctl.local.components import Component, Plan
+from kctl.local.components import Component
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
+from kctl.local.plan import Plan
 
 Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""

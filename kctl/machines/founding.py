@@ -20,8 +20,9 @@ from kcore.meta.objects import get_path
 from kcore.tasks import start
 from kctl.local import intact, network
 from kctl.local.cluster import check_ports, check_storage, has_own_store
-from kctl.local.components import Plan, everyone
+from kctl.local.components import everyone
 from kctl.local.layout import PORT_BASE, ClusterError, Layout, MachineLayout, join
+from kctl.local.plan import Plan
 from kctl.local.waiting import STORE_START_S
 from kctl.machines import overview, retirement, split
 from kctl.machines.greeting import say

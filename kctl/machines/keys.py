@@ -11,7 +11,7 @@ import orjson
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.local.components import SECRET_KEYS, TOKEN_KEY
+from kctl.local.plan import SECRET_KEYS, TOKEN_KEY
 from kctl.machines import sealing
 
 TRANSFER_KEY = 'transfer.key'

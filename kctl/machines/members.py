@@ -9,8 +9,8 @@ from typing import Any
 
 from kcore.env import Env
 from kctl.local import intact
-from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout, MachineLayout, join
+from kctl.local.plan import Plan
 from kctl.local.repair import ASK_TIMEOUT_S, POLL_S, agreed
 from kctl.machines.roster import Roster
 from knode.agent.discovery import unreachable

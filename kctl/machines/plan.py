@@ -12,10 +12,10 @@ from kclient.kubeconfig import load
 from kcore import __version__
 from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
-from kctl.local.components import Plan
 from kctl.local.credentials import Leaf
 from kctl.local.layout import HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, join
 from kctl.local.pki import Authority
+from kctl.local.plan import Plan
 from kctl.machines import keys
 from kctl.machines.roster import UID_LABEL, Roster, Server
 from knode.agent.join import Credentials

@@ -15,8 +15,8 @@ from kclient.api import Client
 from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
 from kcore.meta.objects import annotations_of, condition_is, name_of
-from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout, MachineLayout
+from kctl.local.plan import Plan
 from kctl.machines.greeting import say
 from kctl.machines.keys import NAMESPACE, TRANSFER_KEY, SharedKeys, secret_name
 from kctl.machines.plan import api_client

@@ -12,9 +12,9 @@ from cryptography.exceptions import InvalidSignature
 
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path, spec_of
-from kctl.local.components import SECRET_KEYS, TOKEN_KEY
 from kctl.local.layout import Layout
 from kctl.local.pki import DAMAGE, SERVER, Authority
+from kctl.local.plan import SECRET_KEYS, TOKEN_KEY
 
 AUTHORITIES_MAX = 16
 _CERTIFICATE = re.compile(rb'-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----')

@@ -12,9 +12,9 @@ import orjson
 from kapi.storage.cache import RELEASE
 from kapi.storage.encryption import PREFIXES, KeyFile
 from kcore.env import Env
-from kctl.local.components import SECRET_KEYS, Plan
 from kctl.local.layout import Layout
 from kctl.local.pki import Authority
+from kctl.local.plan import SECRET_KEYS, Plan
 from kctl.saved.adaptation import Copy, Place
 from kctl.saved.consent import Inspector
 from kctl.saved.file import SavedFile

@@ -29,8 +29,9 @@ from kctl.backup.file import new_file
 from kctl.backup.relocation import claims_of
 from kctl.backup.volumes import has_data
 from kctl.local import clusters, external_store, intact, lock, places, pods
-from kctl.local.components import SECRET_KEYS, everyone
+from kctl.local.components import everyone
 from kctl.local.layout import CONFIG_FILE, ClusterError, Layout
+from kctl.local.plan import SECRET_KEYS
 from kctl.saved import file, objects, parts, pause, trees
 from kctl.saved.credentials import Earlier, Keys
 from kctl.saved.file import SavedFile

@@ -144,7 +144,8 @@ class Site:
 
     def _of_processes(self, cleanup: ExitStack) -> dict[str, dict[str, Any]]:
         """Claims a block of loopback addresses, and takes the settings of `kctl cluster up`."""
-        from kctl.local import claims, components, network, places  # noqa: PLC0415 — Linux only
+        from kctl.local import claims, network, places  # noqa: PLC0415 — Linux only
+        from kctl.local.plan import Plan  # noqa: PLC0415
 
         if not claims.SOCKETS.exists():
             raise UsageError('pods="process" needs Linux')
@@ -160,7 +161,7 @@ class Site:
             layout = places.choose(layout, env, movable=True)
             cleanup.enter_context(claims.held(layout, env))
         self._port = layout.address('api', 1)[1] if nodes else 0
-        plan = components.Plan(layout, env)
+        plan = Plan(layout, env)
         plan.prepare()
         models: dict[str, type[Config]] = {'api': ApiConfig, 'manager': ControlConfig, 'node': NodeConfig}
         return {

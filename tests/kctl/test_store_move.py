@@ -14,8 +14,8 @@ from kcore.env import Env
 from kctl.backup.restore import Wishes, restore
 from kctl.backup.save import save
 from kctl.local import external_store
-from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
+from kctl.local.plan import Plan
 from kctl.store import copying
 from kctl.store.move import Move, destination
 from tests.etcd import running

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from kcore.env import Env
-from kctl.local.components import Plan
 from kctl.local.layout import Layout
+from kctl.local.plan import Plan
 from kctl.machines import sealing
 from tests.kctl.local.test_upkeep import Clock
 

@@ -15,8 +15,8 @@ from kctl.backup.relocation import HOSTNAME, Relocation
 from kctl.backup.restore import Wishes, restore
 from kctl.backup.save import save
 from kctl.local import places, release
-from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
+from kctl.local.plan import Plan
 from kctl.machines import founding, settings
 from kctl.machines.keys import SharedKeys
 from kctl.machines.settings import Options

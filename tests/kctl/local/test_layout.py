@@ -15,10 +15,11 @@ from kcontrol.config import ControlConfig
 from kcore.env import Env
 from kctl.local import claims
 from kctl.local.cluster import check_ports, prepare, shape
-from kctl.local.components import Component, Plan
+from kctl.local.components import Component
 from kctl.local.images import node_flags
 from kctl.local.layout import ADDRESSES, PORTS, ClusterError, Layout
 from kctl.local.places import choose
+from kctl.local.plan import Plan
 from kctl.verbs.agent import image_flags
 from knode.network.proxy.gate import may_reach
 from tests.support.ports import free_port

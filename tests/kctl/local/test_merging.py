@@ -11,9 +11,9 @@ import yaml
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.merging import merge, remove
+from kctl.local.plan import Plan
 
 ENV = Env.real()
 OWN = {

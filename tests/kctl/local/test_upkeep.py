@@ -13,9 +13,9 @@ import psutil
 import pytest
 
 from kcore.env import Env
-from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
+from kctl.local.plan import Plan
 from kctl.local.processes import identity, in_a_fork, running
 from kctl.local.upkeep import LocalUpkeep
 

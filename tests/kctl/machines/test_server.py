@@ -14,9 +14,10 @@ import pytest
 from kcore.env import Env
 from kctl.api.jointokens import ROSTER_ENTRY
 from kctl.local import places
-from kctl.local.components import ENTRIES, Plan
+from kctl.local.components import ENTRIES
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import Authority
+from kctl.local.plan import Plan
 from kctl.machines import founding, rotation, sealing, service, settings
 from kctl.machines.duties import ServerDuties
 from kctl.machines.keys import SharedKeys

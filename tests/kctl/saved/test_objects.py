@@ -13,10 +13,10 @@ from cryptography import x509
 
 from kcore.env import Env
 from kcore.features.choice import Choice
-from kctl.local.components import Plan
 from kctl.local.credentials import Leaf
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import Authority
+from kctl.local.plan import Plan
 from kctl.saved import file
 from kctl.saved.adaptation import Copy, Place
 from kctl.saved.consent import POOL, Inspector

@@ -8,8 +8,8 @@ from functools import partial
 import httpx
 import pytest
 
-from kctl.local.components import ADMIN, STORE_CLIENT, Plan
 from kctl.local.layout import Layout
+from kctl.local.plan import ADMIN, STORE_CLIENT, Plan
 from kstore.errors import Unreachable
 
 
