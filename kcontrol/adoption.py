@@ -6,7 +6,7 @@ from kclient.errors import Conflict, Invalid, NotFound
 from kcontrol.claim import Claim
 from kcontrol.controller import Ctx
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, deleting, owner_ref
+from kcore.meta.objects import Obj, deleting, finalizers_of, owner_ref
 
 
 async def carry_out(
@@ -43,4 +43,4 @@ async def carry_out(
 
 
 def finalizers_without(obj: Obj, finalizer: str) -> list[str]:
-    return [f for f in obj['metadata'].get('finalizers') or () if f != finalizer]
+    return [f for f in finalizers_of(obj) if f != finalizer]

@@ -22,7 +22,7 @@ from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.equality import equal
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, get_path
+from kcore.meta.objects import Obj, finalizers_of, get_path
 
 FORBIDDEN_CREATES = 'creates under a terminating CRD are forbidden'
 TERMINATING = 'create not allowed while custom resource definition is terminating'
@@ -144,8 +144,8 @@ class CustomStrategy(Strategy):
             evaluation = Evaluation(self.gates, ratchet=True)
             evaluation.run(self._rules, new, old)
             yield from (f'{error.field}: {error.message}' for error in evaluation.spared)
-        known = (old or {'metadata': {}})['metadata'].get('finalizers') or ()
-        for finalizer in sorted(set(new['metadata'].get('finalizers') or ()) - {*known, *STANDARD_FINALIZERS}):
+        known = finalizers_of(old or {})
+        for finalizer in sorted(set(finalizers_of(new)) - {*known, *STANDARD_FINALIZERS}):
             if '/' not in finalizer:
                 path = ' including a path (/)' if '.' in finalizer else ''
                 why = f'prefer a domain-qualified finalizer name{path} to avoid accidental conflicts'

@@ -25,7 +25,7 @@ from kapi.registry.write import STATUS
 from kapi.storage.base import StorageError
 from kapi.storage.entries import Entry
 from kcore import tasks
-from kcore.meta.objects import Obj, condition_is, deleting, name_of, set_condition, uid_of
+from kcore.meta.objects import Obj, condition_is, deleting, finalizers_of, name_of, set_condition, uid_of
 
 log = structlog.get_logger('kapi.crd')
 
@@ -112,7 +112,7 @@ class Definitions:
     # — deletion —
 
     def _empty(self, group: asyncio.TaskGroup, key: str, entry: Entry) -> None:
-        if key in self._emptying or FINALIZER not in (entry.obj['metadata'].get('finalizers') or ()):
+        if key in self._emptying or FINALIZER not in finalizers_of(entry.obj):
             return
         self._emptying.add(key)
         tasks.start(group, f'empty {key}', self._empty_until_done(key, entry.obj))
@@ -164,4 +164,4 @@ async def _until_done(step: str, crd: Obj, work: Callable[[], Awaitable[None]]) 
 
 
 def _remove_finalizer(crd: Obj) -> None:
-    crd['metadata']['finalizers'] = [f for f in crd['metadata'].get('finalizers') or () if f != FINALIZER]
+    crd['metadata']['finalizers'] = [f for f in finalizers_of(crd) if f != FINALIZER]

@@ -12,7 +12,7 @@ from kapi.history.reader import Reader
 from kapi.history.records import SECOND, UNRECORDED
 from kapi.why.findings import Finding, Findings, ago, events_of, listed
 from kcore.meta.gvk import NAMESPACES, PODS
-from kcore.meta.objects import Obj, get_path, meta, uid_of
+from kcore.meta.objects import Obj, finalizers_of, get_path, meta, uid_of
 
 FIGHT_WINDOW, FIGHT_CHANGES_MAX, FIGHT_REVERTS = 3600 * SECOND, 200, 3
 """A fight is FIGHT_REVERTS reversals of a field, each by another author than the change before it."""
@@ -30,7 +30,7 @@ _FINALIZERS = {
 
 async def deletion(reader: Reader, ref: Ref, obj: Obj) -> Findings:
     """The findings for an object with a deletionTimestamp."""
-    finalizers = meta(obj).get('finalizers') or ()
+    finalizers = finalizers_of(obj)
     for index, name in enumerate(finalizers[:SHOWN_MAX]):
         yield await _finalizer(reader, ref, obj, name, index)
     if ref.resource == NAMESPACES:

@@ -31,7 +31,7 @@ from kcore.contracts.federation import (
     TOKEN_REQUEST,
 )
 from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICEACCOUNTS
-from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of, status_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, finalizers_of, name_of, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
 from kcore.network.tls import trouble
 from kcore.tasks import start_detached, start_restarting, stop
@@ -196,5 +196,5 @@ class Membership:
         await self._let_go(record)
 
     async def _let_go(self, record: Obj) -> None:
-        others = [name for name in record['metadata'].get('finalizers', ()) if name != FINALIZER]
+        others = [name for name in finalizers_of(record) if name != FINALIZER]
         await self._c.patch(MEMBERS, record, {'metadata': {'finalizers': others}}, conditional=False)

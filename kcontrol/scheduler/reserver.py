@@ -28,7 +28,18 @@ from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.devices import EXTENDED_CLAIM, FINALIZER, RESOURCECLAIMS, claim_name, is_reserved_for, reservation
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, annotations_of, deleting, key_of, name_of, namespace_of, spec_of, status_of, uid_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    finalizers_of,
+    key_of,
+    name_of,
+    namespace_of,
+    spec_of,
+    status_of,
+    uid_of,
+)
 from kcore.meta.times import format_time
 
 log = structlog.get_logger('kcontrol.scheduler')
@@ -59,7 +70,7 @@ class Reserver:
     async def void_earlier_writes(self) -> None:
         """Make sure that no allocation of an earlier leader can still arrive."""
         for claim in self.informer.store.list():
-            if FINALIZER in _finalizers(claim) and allocation_of(claim) is None:
+            if FINALIZER in finalizers_of(claim) and allocation_of(claim) is None:
                 await self._void(claim)
 
     async def reserve(self, pod: PodInfo, uses: Sequence[Use], before: Callable[[], Awaitable[None]]) -> list[Obj]:
@@ -157,8 +168,8 @@ class Reserver:
             return claim if is_reserved_for(claim, pod.obj) else await self._patch(claim, {'status': status})
         if allocation_of(claim) is not None:
             raise Refused(f'claim {key_of(claim)} got allocated elsewhere in the meantime')
-        if FINALIZER not in _finalizers(claim):
-            claim = await self._patch(claim, {'metadata': {'finalizers': [*_finalizers(claim), FINALIZER]}})
+        if FINALIZER not in finalizers_of(claim):
+            claim = await self._patch(claim, {'metadata': {'finalizers': [*finalizers_of(claim), FINALIZER]}})
         status['allocation'] = dict(use.allocation)
         if self._core.cache.gates.is_open('DRADeviceBindingConditions'):
             status['allocation']['allocationTimestamp'] = format_time(self._env.clock.wall())
@@ -174,7 +185,7 @@ class Reserver:
         return await self._patch(claim, change) if is_reserved_for(claim, pod.obj) else claim
 
     async def _unprotect(self, claim: Obj) -> Obj:
-        others = [name for name in _finalizers(claim) if name != FINALIZER]
+        others = [name for name in finalizers_of(claim) if name != FINALIZER]
         return await self._patch(claim, {'metadata': {'finalizers': others or None}})
 
     async def _void(self, claim: Obj) -> None:
@@ -238,10 +249,6 @@ class Reserver:
 
 def _version(claim: Obj) -> int:
     return int(claim['metadata']['resourceVersion'])
-
-
-def _finalizers(claim: Obj) -> list[str]:
-    return claim['metadata'].get('finalizers') or []
 
 
 def _is_extended(claim: Obj, pod: PodInfo) -> bool:

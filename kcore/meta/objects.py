@@ -49,6 +49,10 @@ def annotations_of(obj: AnyObj) -> dict[str, str]:
     return meta(obj).get('annotations') or {}
 
 
+def finalizers_of(obj: AnyObj) -> list[str]:
+    return meta(obj).get('finalizers') or []
+
+
 def key_of(obj: AnyObj) -> str:
     """`namespace/name`, or `name` for a cluster-scoped object."""
     m = meta(obj)

@@ -29,6 +29,7 @@ from kcore.meta.objects import (
     Obj,
     condition_is,
     deleting,
+    finalizers_of,
     get_condition,
     is_pod_finished,
     is_pod_ready,
@@ -84,7 +85,7 @@ class Tally:
 
 
 def tracked(pod: Obj) -> bool:
-    return FINALIZER in (pod['metadata'].get('finalizers') or ())
+    return FINALIZER in finalizers_of(pod)
 
 
 def indexed(job: Obj) -> bool:

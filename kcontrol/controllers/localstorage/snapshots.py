@@ -25,7 +25,18 @@ from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES
 from kcore.contracts.localvolumes import SNAPSHOTCONTENTS as CONTENTS
 from kcore.meta import quantity
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, Resource
-from kcore.meta.objects import Obj, annotations_of, deleting, get_path, key_of, name_of, namespace_of, status_of, uid_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    finalizers_of,
+    get_path,
+    key_of,
+    name_of,
+    namespace_of,
+    status_of,
+    uid_of,
+)
 from kcore.meta.times import format_time
 
 GROUP = CONTENTS.group
@@ -106,7 +117,7 @@ async def bind(c: Ctx, key: str) -> Result | None:
     if snapshot is None:
         return None
     if deleting(snapshot):
-        return await _release(c, snapshot) if FINALIZER in snapshot['metadata'].get('finalizers', ()) else None
+        return await _release(c, snapshot) if FINALIZER in finalizers_of(snapshot) else None
     content = c.get(CONTENTS, _content_name(snapshot))
     try:
         if content is None:

@@ -13,7 +13,7 @@ from kcontrol.selecting import selected
 from kcore.contracts.localvolumes import CAPACITY, DRIVER, LOCALVOLUMES, SIMULATED, STORE, store_of_node
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, Resource
-from kcore.meta.objects import Obj, annotations_of, condition_is, labels_of, name_of, status_of
+from kcore.meta.objects import Obj, annotations_of, condition_is, finalizers_of, labels_of, name_of, status_of
 from kcore.meta.selectors import from_labels
 
 RETRY = Result(5.0, settle_s=5.0)
@@ -93,7 +93,7 @@ async def discard(c: Ctx, local: Obj) -> bool:
 
 
 async def set_finalizer(c: Ctx, r: Resource, obj: Obj, finalizer: str, *, present: bool) -> Obj:
-    held = obj['metadata'].get('finalizers') or []
+    held = finalizers_of(obj)
     if (finalizer in held) == present:
         return obj
     wanted = [*held, finalizer] if present else [f for f in held if f != finalizer]

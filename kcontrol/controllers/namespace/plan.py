@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, status_of
+from kcore.meta.objects import Obj, finalizers_of, status_of
 from kcore.meta.times import format_time
 
 DELETABLE = ('delete', 'list')
@@ -59,7 +59,7 @@ def problems(
     if left:
         text = ', '.join(f'{_name(r)} has {len(objs)} resource instances' for r, objs in sorted(left.items(), key=_by))
         found['NamespaceContentRemaining'] = ('SomeResourcesRemain', f'Some resources are remaining: {text}')
-    held = Counter(f for objs in left.values() for o in objs for f in o['metadata'].get('finalizers') or ())
+    held = Counter(f for objs in left.values() for o in objs for f in finalizers_of(o))
     if held:
         text = ', '.join(f'{finalizer} in {count} resource instances' for finalizer, count in sorted(held.items()))
         found['NamespaceFinalizersRemaining'] = (

@@ -22,7 +22,18 @@ from kcore.meta.devices import (
     uses_claims,
 )
 from kcore.meta.gvk import PODS, BadNameError
-from kcore.meta.objects import Obj, controller_of, deleting, key_of, name_of, namespace_of, spec_of, status_of, uid_of
+from kcore.meta.objects import (
+    Obj,
+    controller_of,
+    deleting,
+    finalizers_of,
+    key_of,
+    name_of,
+    namespace_of,
+    spec_of,
+    status_of,
+    uid_of,
+)
 
 
 def by_claim(pod: Obj) -> Iterable[str]:
@@ -125,7 +136,7 @@ async def release(c: Ctx, key: str) -> Result | None:
     status = status_of(claim)
     consumers = status.get('reservedFor') or []
     kept = [one for one in consumers if await _may_use(c, namespace_of(claim), one)]
-    protected = FINALIZER in (claim['metadata'].get('finalizers') or ())
+    protected = FINALIZER in finalizers_of(claim)
     frees = not kept and protected and (bool(consumers) or deleting(claim))
     if kept != consumers or (frees and 'allocation' in status):
         patch = {'reservedFor': kept or None} | ({'allocation': None} if frees else {})

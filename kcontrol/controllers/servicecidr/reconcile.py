@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcore.contracts.serviceranges import networks_of, why_unusable
 from kcore.meta.gvk import SERVICECIDRS, SERVICES
-from kcore.meta.objects import Obj, deleting, key_of, set_condition, spec_of, status_of
+from kcore.meta.objects import Obj, deleting, finalizers_of, key_of, set_condition, spec_of, status_of
 from kcore.meta.times import parse_time
 
 FINALIZER = 'networking.k8s.io/service-cidr-finalizer'
@@ -36,7 +36,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     found = c.get(SERVICECIDRS, key)
     if found is None:
         return None
-    held = found['metadata'].get('finalizers') or []
+    held = finalizers_of(found)
     if not deleting(found):
         if FINALIZER not in held:
             found = await c.patch(SERVICECIDRS, found, {'metadata': {'finalizers': [*held, FINALIZER]}})

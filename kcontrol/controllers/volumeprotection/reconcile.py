@@ -19,6 +19,7 @@ from kcore.meta.objects import (
     Obj,
     controller_of,
     deleting,
+    finalizers_of,
     get_path,
     is_pod_finished,
     key_of,
@@ -89,7 +90,7 @@ async def _mark_use(c: Ctx, claim: Obj) -> None:
 
 def _by_release(claim: Obj) -> tuple[str, ...]:
     """Index function: the namespace of a deleted claim that still has our finalizer."""
-    waits = deleting(claim) and CLAIM_FINALIZER in (claim['metadata'].get('finalizers') or ())
+    waits = deleting(claim) and CLAIM_FINALIZER in finalizers_of(claim)
     return (namespace_of(claim),) if waits else ()
 
 
@@ -147,7 +148,7 @@ async def _keep(c: Ctx, resource: Resource, obj: Obj, finalizer: str, *, used: b
     """Add the finalizer to a live object, and remove it from a deleted one that is no longer `used`."""
 
     def make(now: Obj) -> Obj | None:
-        held = now['metadata'].get('finalizers') or []
+        held = finalizers_of(now)
         if deleting(now):
             wanted = held if used else [f for f in held if f != finalizer]
         else:
