@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import re
 import shlex
-import signal
 
 import pytest
 
@@ -189,7 +188,7 @@ class Side:
 async def _first_lines(argv: list[str], count: int) -> tuple[int, str]:
     child = await spawn_etcdctl(*argv)
     lines = [await child.stdout.readline() for _ in range(count)]
-    child.send_signal(signal.SIGINT)
+    child.terminate()  # a background job inherits an ignored SIGINT, and Go keeps it so
     await child.communicate()
     return child.returncode, b''.join(lines).decode()
 
