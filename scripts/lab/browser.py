@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
+import tempfile
 from collections.abc import Iterator
 
 from playwright.sync_api import Browser, sync_playwright
@@ -19,5 +21,6 @@ FLAGS = (
 
 @contextlib.contextmanager
 def chromium() -> Iterator[Browser]:
-    with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as reports, sync_playwright() as playwright:
+        own: dict[str, str | float | bool] = {**os.environ, 'XDG_CONFIG_HOME': reports}  # for its crash reports
+        yield playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS, env=own)
