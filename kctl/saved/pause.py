@@ -19,6 +19,8 @@ from knode.node.linux import host
 T = TypeVar('T')
 STOP_S = 10.0
 """The time in which all processes must have stopped."""
+WAKE_S = 0.2
+"""The period of a timer that interrupts blocking calls. A signal just before one would wait for its end."""
 REMEDY = 'save the cluster while it is down'
 
 
@@ -33,6 +35,8 @@ def while_paused(shims: Collection[psutil.Process], work: Callable[[], T], env: 
         os.setsid()
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             signal.signal(number, _leave)
+        signal.signal(signal.SIGALRM, lambda *_: None)
+        signal.setitimer(signal.ITIMER_REAL, WAKE_S, WAKE_S)
         try:
             _stop(shims, env)
             return work()

@@ -67,3 +67,26 @@ def test_pods_go_on_when_the_command(saver, fate):
             assert halted.status() == 'stopped', 'it was stopped before'
         finally:
             os.killpg(started.pid, signal.SIGKILL)
+
+
+LATE_SIGNAL = """
+import _thread, functools, operator, os, signal, psutil
+from kcore.env import Env
+from kctl.saved.pause import while_paused
+
+steps = functools.partial(_thread.interrupt_main, signal.SIGTERM), functools.partial(os.read, 0, 1)
+while_paused([psutil.Process()], lambda: list(map(operator.call, steps)), Env.real())  # no handler runs between them
+"""
+
+
+def test_a_signal_that_arrives_just_before_a_blocking_call_ends_the_work():
+    pipe = subprocess.PIPE
+    with subprocess.Popen(['sleep', '600']) as shim:
+        script = LATE_SIGNAL.replace('Process()', f'Process({shim.pid})')
+        with subprocess.Popen([sys.executable, '-c', script], cwd=ROOT, stdin=pipe, stderr=pipe) as command:
+            try:
+                assert command.wait(30) == 1
+            finally:
+                shim.kill()
+                command.stdin.close()
+            assert b'was killed' in command.stderr.read()
