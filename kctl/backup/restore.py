@@ -6,7 +6,6 @@ The whole file is unpacked beside what exists. Only then is anything replaced, a
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
@@ -112,7 +111,7 @@ class _Unpacked:
 
     def __init__(self, data: Path, wishes: Wishes, env: Env) -> None:
         self._wishes, self._env = wishes, env
-        self._store = Store(Path(os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or data / 'persistent-volumes')))
+        self._store = Store(Layout(data).volumes)
         self._waiting = Store(self._store.root / '.restoring')
         self._had_store = env.disk.exists(self._store.root)
         self._volumes: dict[str, Volume] = {}

@@ -26,6 +26,7 @@ With `--pod-network private`, pods and Services have other ranges, which exist o
 
 from __future__ import annotations
 
+import os
 import re
 from dataclasses import MISSING, asdict, dataclass, fields, replace
 from ipaddress import IPv4Address, IPv4Network
@@ -273,6 +274,11 @@ class Layout:
 
     def log(self, component: str) -> Path:
         return self.data / 'logs' / f'{component}.log'
+
+    @property
+    def volumes(self) -> Path:
+        """The directory of the volumes that the nodes provision."""
+        return Path(os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or self.data / 'persistent-volumes'))
 
     def runs(self, n: int) -> Path:
         """The records of the components that node `n` shows as mirror pods."""

@@ -350,7 +350,7 @@ class Plan:
             'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
             **({'registry-port': str(lay.address('registry', 1)[1])} if lay.registry else {}),
-            'volume-dir': os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or lay.data / 'persistent-volumes'),
+            'volume-dir': str(lay.volumes),
         }
 
     def _node_pair(self, n: int) -> tuple[Path, Path]:

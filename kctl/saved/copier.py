@@ -25,10 +25,10 @@ from knode.images.layers.apply import OVERLAY_XATTRS, OWNER
 from knode.images.layers.checksum import checksum
 from knode.images.layers.overlay import sync
 from knode.localvolumes import archive, quota, trees
-from knode.node.linux import userns
+from knode.node.linux import host, userns
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
 
-PR_SET_PDEATHSIG, SYNC_FILE_RANGE_WRITE = 1, 2
+SYNC_FILE_RANGE_WRITE = 2
 LARGE_BYTES = 1 << 18
 KEPT = ('user.', 'security.capability', 'system.posix_acl_')
 """The extended attributes that travel. Others, such as `trusted.*` and SELinux labels, belong to the machine."""
@@ -145,5 +145,5 @@ def serve(request: dict[str, Any]) -> dict[str, Any]:
 
 if __name__ == '__main__':
     userns.enter(userns.Ids(REQUEST['ids']))
-    _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
+    host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
     json.dump(serve(REQUEST), sys.stdout)

@@ -108,9 +108,7 @@ class _Saving:
 
     @property
     def _store(self) -> Store:
-        return Store(
-            Path(os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or self.layout.data / 'persistent-volumes'))
-        )
+        return Store(self.layout.volumes)
 
     def write(self) -> None:
         layout, env, ids = self.layout, self.env, self._ids()

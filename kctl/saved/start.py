@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -103,7 +102,7 @@ class Origin:
 
     def _create(self, layout: Layout) -> set[str]:
         file, env, stage = self.file, self.env, layout.data / 'run' / STAGE
-        store = Store(Path(os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or layout.data / 'persistent-volumes')))
+        store = Store(layout.volumes)
         members = [layout.store_data(n) for n in range(1, layout.stores + 1)]
         moves = {stage / path.name: path for path in (layout.data / 'images', *members)}
         moves |= {store.root / STAGE / name: store.root / name for name in file.index.volumes}
