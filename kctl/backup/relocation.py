@@ -17,7 +17,7 @@ from kstore import wire
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
 from kstore.model import KeyValue
-from kstore.mvcc import txn
+from kstore.mvcc import operations, txn
 from kstore.state.fsm import StoreFsm
 
 HOSTNAME = 'kubernetes.io/hostname'
@@ -88,7 +88,9 @@ class Relocation:
                     yield key, orjson.loads(KeyValue(*wire.unpack(store.current(key) or b'')).value)
 
             for key, obj in self.changes(listed):
-                txn.run(store, [txn.parse_put(key, orjson.dumps(obj)) if obj else txn.parse_delete(key)], [])
+                txn.run(
+                    store, [operations.parse_put(key, orjson.dumps(obj)) if obj else operations.parse_delete(key)], []
+                )
             await fsm.flush()
         finally:
             engine.close()

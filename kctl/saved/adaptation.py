@@ -33,7 +33,7 @@ from kctl.saved.credentials import Earlier
 from kctl.saved.file import SavedFile, refusing
 from kctl.saved.index import Ranges
 from kctl.saved.parts import Damaged
-from kstore.mvcc.txn import VALUE_BYTES_MAX
+from kstore.mvcc.operations import VALUE_BYTES_MAX
 
 RESERVED = 10
 """The first addresses of the Services' range. They include those of the API and of the name servers."""

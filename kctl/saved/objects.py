@@ -18,7 +18,7 @@ from kcore.contracts.clusterset import ROSTER_ANNOTATION
 from kcore.contracts.tokensecrets import TYPE as TOKEN_SECRET
 from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, labels_of, namespace_of, spec_of
 from kctl.saved.parts import Damaged
-from kstore.mvcc.txn import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from kstore.mvcc.operations import KEY_BYTES_MAX, VALUE_BYTES_MAX
 
 LENGTHS = struct.Struct('>HI')
 OVERHEAD_BYTES = 1024

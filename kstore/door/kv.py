@@ -17,7 +17,7 @@ from kstore.door.reader import Reader
 from kstore.door.results import Allowance, estimate
 from kstore.member.tickets import outcome
 from kstore.model import Do
-from kstore.mvcc import txn
+from kstore.mvcc import operations
 from kstore.wire import pack
 
 SWEEP_POLL_S = 0.02
@@ -52,7 +52,7 @@ class KeyValues:
             self._reader.txn(call, asked, serializable=serializable)
             return
         if len(success) > 1 or len(failure) > 1:
-            txn.parse(*asked)  # a duplicate key is refused without a log entry
+            operations.parse(*asked)  # a duplicate key is refused without a log entry
         guard = compares[0][0] if len(compares) == 1 and compares[0][1] is None else None
         size = estimate(self._store, (Do.TXN, *asked))
         self._write(call, Action.TXN, asked, partial(_txn_response, asked), size, guard=guard)

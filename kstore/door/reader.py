@@ -20,7 +20,7 @@ from kstore.door import translation
 from kstore.door.core import Door
 from kstore.errors import Compacted, StoreError
 from kstore.model import RangeQuery, SortOrder, SortTarget
-from kstore.mvcc import select, txn
+from kstore.mvcc import operations, select, txn
 
 PAGE_BYTES = 256 * 1024
 """The key-values that a range reads in one event-loop iteration."""
@@ -50,7 +50,7 @@ class Reader:
 
     def txn(self, call: Call, asked: translation.Transaction, *, serializable: bool) -> None:
         """Serve a transaction whose operations are all ranges."""
-        transaction, caller = txn.parse(*asked), self._door.caller(call)
+        transaction, caller = operations.parse(*asked), self._door.caller(call)
 
         def plan() -> Ranges:
             self._store.check_whole()

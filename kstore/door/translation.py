@@ -12,7 +12,7 @@ from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.status import Code, GrpcError
 from kstore.model import Do, PutFlag, RangeFlag, RangeQuery, SortOrder, SortTarget
-from kstore.mvcc.txn import TXN_OPS_MAX
+from kstore.mvcc.operations import TXN_OPS_MAX
 
 _PUT, _DELETE, _RANGE, _TXN = map(int, (Do.PUT, Do.DELETE, Do.RANGE, Do.TXN))
 _PREV_KV, _IGNORE_VALUE, _IGNORE_LEASE = map(int, (PutFlag.PREV_KV, PutFlag.IGNORE_VALUE, PutFlag.IGNORE_LEASE))

@@ -20,7 +20,7 @@ from kstore.command import Action, Command
 from kstore.errors import BadRequest, NotLeader, Refused, StoreError, Timeout
 from kstore.member.barrier import ReadBarrier
 from kstore.member.tickets import Ticket, Tickets
-from kstore.mvcc import txn
+from kstore.mvcc import operations
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.errors import NotLeader as NoLeaderHere
 from kstore.raft.errors import ProposalDropped, RaftError
@@ -84,7 +84,7 @@ class Admin:
     # -- membership ----------------------------------------------------------------------------------------------
 
     def _add(self, ticket: Ticket, member: Any, address: Any) -> None:
-        txn.check_int(member, 'member')
+        operations.check_int(member, 'member')
         if not 0 < member < 1 << 31 or not isinstance(address, str) or not is_address(address):
             raise BadRequest('add wants a member id from 1 to 2^31-1 and HOST:PORT')
         if member in self._member_ids():
@@ -173,5 +173,5 @@ class Admin:
         """Start a leadership transfer and answer at once; `status` shows the new leader later."""
         if target == self._node.config.id:
             raise Refused(f'{target} leads already')
-        self._node.transfer_leader(txn.check_int(target, 'member'))
+        self._node.transfer_leader(operations.check_int(target, 'member'))
         self._done(ticket)

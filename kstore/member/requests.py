@@ -18,7 +18,7 @@ from kstore.member.upkeep import Flusher
 from kstore.member.usage import DEPTH_MAX, Usage, Use
 from kstore.member.verify import Hasher, Verifier
 from kstore.model import RangeFlag, RangeQuery
-from kstore.mvcc import txn
+from kstore.mvcc import operations
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import Hub, Scope
 from kstore.wire import Op, failure, pack, success
@@ -72,7 +72,7 @@ class Requests:
         )
 
     def _range(self, connection: Connection, number: int, *raw: Any) -> None:
-        query = txn.parse_range(raw)
+        query = operations.parse_range(raw)
 
         def ready(error: StoreError | None) -> None:
             if error is None:
@@ -93,7 +93,7 @@ class Requests:
             return failure(e)
 
     def _lease_request(self, op: Op, connection: Connection, number: int, lease_id: Any) -> None:
-        txn.check_lease(lease_id)
+        operations.check_lease(lease_id)
         self.router.submit(op, lease_id, partial(connection.answer, number))
 
     def _keepalive(self, connection: Connection, number: int, lease_id: Any) -> None:
@@ -122,8 +122,8 @@ class Requests:
         if len(arguments) != 5 or type(arguments[0]) is not int:
             raise BadRequest('watch must be [id, op, watch id, key, end, revision, flags]')
         watch_id, key, end, start, flags = arguments
-        scope = Scope(txn.check_key(key), txn.check_end(end), txn.check_int(flags, 'flags'))
-        txn.check_int(start, 'revision')
+        scope = Scope(operations.check_key(key), operations.check_end(end), operations.check_int(flags, 'flags'))
+        operations.check_int(start, 'revision')
         requested = connection.watches.requested
         requested.add(watch_id)
 
@@ -160,10 +160,10 @@ class Requests:
         self.backups.serve(connection, number, chunk)
 
     def _hash(self, connection: Connection, number: int, revision: Any) -> None:
-        self.hasher.compute(txn.check_int(revision, 'revision'), partial(connection.answer, number))
+        self.hasher.compute(operations.check_int(revision, 'revision'), partial(connection.answer, number))
 
     def _usage(self, connection: Connection, number: int, prefix: Any, depth: Any) -> None:
-        if type(prefix) is not bytes or not 0 < txn.check_int(depth, 'depth') <= DEPTH_MAX:
+        if type(prefix) is not bytes or not 0 < operations.check_int(depth, 'depth') <= DEPTH_MAX:
             raise BadRequest(f'usage wants a prefix in bytes, and a depth of 1 to {DEPTH_MAX}')
 
         def respond(found: list[Use] | StoreError) -> None:

@@ -16,7 +16,7 @@ from kstore.command import Action, Caller, Command
 from kstore.engine.layers import Table
 from kstore.errors import BadRequest, Denied
 from kstore.model import NO_END, PutFlag, RangeQuery
-from kstore.mvcc import txn
+from kstore.mvcc import operations
 from kstore.mvcc.ranges import Ranges
 from kstore.mvcc.store import Store
 from kstore.wire import pack, unpack
@@ -119,7 +119,7 @@ class Auth:
             for key in lease.keys:
                 self._check(caller, WRITE if write else READ, key, None)
 
-    def check_txn(self, caller: Caller | None, transaction: txn.Txn) -> None:
+    def check_txn(self, caller: Caller | None, transaction: operations.Txn) -> None:
         """Check all compares and both branches, whichever will run."""
         if not self._is_root(caller):
             self._check_operations(caller, [transaction])
@@ -130,13 +130,13 @@ class Auth:
         if action == Action.NOTHING or self._is_root(caller) or action == Action.GRANT:
             return
         if action == Action.PUT:
-            self._check_operations(caller, [txn.parse_put(*arguments)])
+            self._check_operations(caller, [operations.parse_put(*arguments)])
         elif action == Action.DELETE:
-            self._check_operations(caller, [txn.parse_delete(*arguments)])
+            self._check_operations(caller, [operations.parse_delete(*arguments)])
         elif action == Action.TXN:
-            self._check_operations(caller, [txn.parse(*arguments)])
+            self._check_operations(caller, [operations.parse(*arguments)])
         elif action == Action.REVOKE:
-            self.check_lease(caller, txn.check_lease(*arguments), write=True)
+            self.check_lease(caller, operations.check_lease(*arguments), write=True)
         else:
             self.check_root(caller)
 
@@ -151,22 +151,22 @@ class Auth:
             raise Denied(INVALID_TOKEN)
         return user is not None and ROOT in user.roles
 
-    def _check_operations(self, caller: Caller | None, pending: list[txn.Operation]) -> None:
+    def _check_operations(self, caller: Caller | None, pending: list[operations.Operation]) -> None:
         leases = set()
         while pending:
             op = pending.pop()
-            if isinstance(op, txn.Txn):
+            if isinstance(op, operations.Txn):
                 for compare in op.compares:
                     self._check(caller, READ, compare.key, compare.end)
                 pending += op.success + op.failure
             elif isinstance(op, RangeQuery):
                 self._check(caller, READ, op.key, op.end)
             else:
-                end = op.end if isinstance(op, txn.Delete) else None
+                end = op.end if isinstance(op, operations.Delete) else None
                 self._check(caller, WRITE, op.key, end)
                 if op.flags & PutFlag.PREV_KV:
                     self._check(caller, READ, op.key, end)
-                if isinstance(op, txn.Put):
+                if isinstance(op, operations.Put):
                     leases.add(op.lease)
         for lease_id in leases:
             self.check_lease(caller, lease_id, write=True)

@@ -18,7 +18,7 @@ from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
 from kstore.errors import BadRequest, Corrupt, LeaseExists, LeaseNotFound, Outdated, Refused, StoreError, TooLarge
 from kstore.model import RangeQuery
-from kstore.mvcc import txn
+from kstore.mvcc import operations, txn
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
 from kstore.mvcc.store import Change, Store
 from kstore.raft.messages import Entry, SnapshotMeta
@@ -142,19 +142,19 @@ class StoreFsm:
     # -- commands ------------------------------------------------------------------------------------------------
 
     def _put(self, key: Any, value: Any, lease: Any = 0, flags: Any = 0) -> bytes:
-        operation = txn.parse_put(key, value, lease, flags, level=self.level)
+        operation = operations.parse_put(key, value, lease, flags, level=self.level)
         if lease or flags:
             txn.check_put(self.store, operation)
         return txn.run(self.store, (operation,), self._changes)[0]
 
     def _delete(self, key: Any, end: Any = None, flags: Any = 0) -> bytes:
-        return txn.run(self.store, (txn.parse_delete(key, end, flags, level=self.level),), self._changes)[0]
+        return txn.run(self.store, (operations.parse_delete(key, end, flags, level=self.level),), self._changes)[0]
 
     def _txn(self, compares: Any, success: Any, failure: Any) -> bytes:
         if (change := txn.swap(self.store, compares, success, failure, self.level)) is not None:
             self._changes.append(change)
             return pack((change.revision, True, ((change.revision, None),)))
-        return txn.execute(self.store, txn.parse(compares, success, failure, level=self.level), self._changes)
+        return txn.execute(self.store, operations.parse(compares, success, failure, level=self.level), self._changes)
 
     def refusal(self, data: bytes) -> bytes | None:
         """The result of a transaction whose compares fail in the current state and which then only reads; else None.
@@ -165,7 +165,7 @@ class StoreFsm:
             command = Command.decode(data)
             if command.retry or command.action != Action.TXN:
                 return None
-            transaction = txn.parse(*command.arguments, level=self.level)
+            transaction = operations.parse(*command.arguments, level=self.level)
             self.auth.check_txn(command.caller, transaction)
             if all(txn.holds(self.store, c) for c in transaction.compares):
                 return None
@@ -176,12 +176,12 @@ class StoreFsm:
             return None  # applying the command reports the error
 
     def _compact(self, revision: Any) -> bytes:
-        self.store.compact(txn.check_int(revision, 'revision'))
+        self.store.compact(operations.check_int(revision, 'revision'))
         return pack([self.store.revision])
 
     def _grant(self, lease_id: Any, ttl_s: Any) -> bytes:
-        txn.check_lease(lease_id, level=self.level)
-        if txn.check_int(ttl_s, 'ttl') > TTL_S_MAX:
+        operations.check_lease(lease_id, level=self.level)
+        if operations.check_int(ttl_s, 'ttl') > TTL_S_MAX:
             raise TooLarge('too large lease TTL')
         if not lease_id:
             raise BadRequest('lease is not provided')
@@ -195,7 +195,7 @@ class StoreFsm:
         return pack([lease_id, ttl_s])
 
     def _revoke(self, lease_id: Any) -> bytes:
-        if txn.check_lease(lease_id) not in self.store.leases:
+        if operations.check_lease(lease_id) not in self.store.leases:
             raise LeaseNotFound('requested lease not found')
         self._end_leases([lease_id])
         return pack([self.store.revision])
@@ -212,7 +212,7 @@ class StoreFsm:
         for lease_id in lease_ids:
             lease = self.store.leases.get(lease_id)
             assert lease is not None, 'the caller looked'
-            deletions = [txn.Delete(key, None, 0) for key in sorted(lease.keys)]
+            deletions = [operations.Delete(key, None, 0) for key in sorted(lease.keys)]
             txn.run(self.store, deletions, self._changes)
             self.store.drop_lease(lease_id)
             self.on_revoked(lease_id)
@@ -221,8 +221,8 @@ class StoreFsm:
         if not isinstance(pairs, list) or not all(isinstance(p, list) and len(p) == 2 for p in pairs):
             raise BadRequest('checkpoints must be pairs')
         for lease_id, remaining_s in pairs:
-            txn.check_lease(lease_id, level=self.level)
-            txn.check_int(remaining_s, 'remaining')
+            operations.check_lease(lease_id, level=self.level)
+            operations.check_int(remaining_s, 'remaining')
             lease = self.store.leases.get(lease_id)
             if lease is not None:
                 lease.remaining_s = min(max(remaining_s, 1), lease.ttl_s)
@@ -233,7 +233,7 @@ class StoreFsm:
         return pack([self.store.revision])
 
     def _member(self, member: Any, address: Any) -> bytes:
-        if txn.check_int(member, 'member') >= 1 << 31 or not member or not isinstance(address, str):
+        if operations.check_int(member, 'member') >= 1 << 31 or not member or not isinstance(address, str):
             raise BadRequest('a member is a number from 1 to 2^31-1 and an address')
         self.engine.put(Table.MEMBERS, member.to_bytes(8, 'big'), address.encode())
         self.on_member()
@@ -244,7 +244,7 @@ class StoreFsm:
         return {int.from_bytes(k, 'big'): v.decode() for k, v in self.engine.scan(Table.MEMBERS)}
 
     def _describe(self, member: Any, fields: Any) -> bytes:
-        key = _PROFILE + txn.check_int(member, 'member').to_bytes(8, 'big')
+        key = _PROFILE + operations.check_int(member, 'member').to_bytes(8, 'big')
         if not isinstance(fields, dict):
             raise BadRequest('a profile must be a map')
         self.engine.put(Table.META, key, pack(self.profiles().get(member, {}) | fields))

@@ -15,8 +15,8 @@ from kstore.engine.layers import Engine, Table
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, TooLarge
 from kstore.model import NO_END, KeyValue, PutFlag, RangeFlag, RangeQuery, Relation, SortOrder, SortTarget, Target
+from kstore.mvcc import operations, txn
 from kstore.mvcc import store as store_module
-from kstore.mvcc import txn
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import Hub, Scope
 from kstore.wire import ITEMS_MAX, unpack
@@ -27,14 +27,14 @@ State = dict[bytes, tuple[bytes, int, int, int]]  # value, create, mod, version
 
 def put(store: Store, key: bytes, value: bytes = b'v', lease: int = 0, flags: int = 0) -> tuple[Any, list[Change]]:
     changes: list[Change] = []
-    operation = txn.parse_put(key, value, lease, int(flags))
+    operation = operations.parse_put(key, value, lease, int(flags))
     txn.check_put(store, operation)
     return unpack(txn.run(store, [operation], changes)[0]), changes
 
 
 def delete(store: Store, key: bytes, end: bytes | None = None) -> tuple[Any, list[Change]]:
     changes: list[Change] = []
-    return unpack(txn.run(store, [txn.parse_delete(key, end, 1)], changes)[0]), changes
+    return unpack(txn.run(store, [operations.parse_delete(key, end, 1)], changes)[0]), changes
 
 
 def read(store: Store, key: bytes, end: bytes | None = None, **more: Any) -> Any:
@@ -234,8 +234,12 @@ def test_a_page_within_a_transaction_counts_what_the_transaction_wrote(store: St
     put(store, b'k1')
     put(store, b'k2')
     at = store.revision
-    operations = [txn.parse_put(b'k3', b'', 0, 0), RangeQuery(b'k', b'l', limit=1), RangeQuery(b'k', b'l', revision=at)]
-    results = [unpack(r) for r in txn.run(store, operations, [])]
+    steps = [
+        operations.parse_put(b'k3', b'', 0, 0),
+        RangeQuery(b'k', b'l', limit=1),
+        RangeQuery(b'k', b'l', revision=at),
+    ]
+    results = [unpack(r) for r in txn.run(store, steps, [])]
     assert (results[1][1], results[1][2]) == (3, True)
     assert results[2][1] == 2, 'a revision is what it was before the transaction'
     rest = RangeQuery(b'k1\x00', b'l', limit=1)
@@ -275,7 +279,7 @@ def test_a_range_can_be_sorted_and_filtered(store: Store):
 
 
 def transact(store: Store, compares: list[Any], success: list[Any], failure: list[Any]) -> tuple[bool, list[Any]]:
-    _, good, results = unpack(txn.execute(store, txn.parse(compares, success, failure), []))
+    _, good, results = unpack(txn.execute(store, operations.parse(compares, success, failure), []))
     return good, results
 
 
@@ -360,14 +364,14 @@ def test_a_transaction_is_refused_before_anything_is_written(store: Store):
 )
 def test_malformed_operations_are_bad_requests(operation: Any):
     with pytest.raises(BadRequest):
-        txn.parse([], [operation], [])
+        operations.parse([], [operation], [])
 
 
 def test_sizes_over_the_limit_are_refused():
     with pytest.raises(TooLarge, match='key of 1572865 bytes'):
-        txn.parse_put(b'k' * (txn.KEY_BYTES_MAX + 1))
+        operations.parse_put(b'k' * (operations.KEY_BYTES_MAX + 1))
     with pytest.raises(TooLarge, match='value'):
-        txn.parse_put(b'k', b'v' * (txn.VALUE_BYTES_MAX + 1))
+        operations.parse_put(b'k', b'v' * (operations.VALUE_BYTES_MAX + 1))
 
 
 def test_a_put_can_keep_the_value_or_lease_and_return_the_previous_version(store: Store):

@@ -28,7 +28,7 @@ from kstore.errors import (
     Unreachable,
 )
 from kstore.model import NO_END, Do, Event, Relation, Target, WatchBatch
-from kstore.mvcc.txn import VALUE_BYTES_MAX
+from kstore.mvcc.operations import VALUE_BYTES_MAX
 from kstore.wire import Op
 from tests.support.ports import free_port
 from tests.support.waiting import WITHIN_S

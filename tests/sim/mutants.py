@@ -154,7 +154,7 @@ MUTANTS = (
     Mutant('a new leader starts every lease anew', 'store', 45, 'kstore/mvcc/lease.py',
            'now + lease.remaining_s for lease', 'now + lease.ttl_s for lease'),
     Mutant('a lease ends and its keys stay', 'store', 1, 'kstore/state/fsm.py',
-           'deletions = [txn.Delete(key, None, 0) for key in sorted(lease.keys)]', 'deletions: list[Any] = []'),
+           'deletions = [operations.Delete(key, None, 0) for key in sorted(lease.keys)]', 'deletions: list[Any] = []'),
     Mutant('a restored snapshot keeps the old leases', 'store', 46, 'kstore/mvcc/store.py',
            "        self.leases = LeaseBook()\n        for raw, ttl", '        for raw, ttl'),
     Mutant('a detached key goes with its old lease', 'store', 5, 'kstore/mvcc/store.py',

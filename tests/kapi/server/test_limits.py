@@ -16,7 +16,7 @@ from kapi import memo
 from kapi.registry import table
 from kapi.server import pipeline
 from kapi.storage.base import VALUE_BYTES_MAX
-from kstore.mvcc import txn
+from kstore.mvcc import operations
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 TABLE = 'application/json;as=Table;g=meta.k8s.io;v=v1'
@@ -58,7 +58,7 @@ async def test_annotations_are_measured_in_bytes(api: Any) -> None:
 
 
 async def test_an_object_that_fits_only_without_managed_fields_is_stored_unless_it_is_applied(api: Any) -> None:
-    assert VALUE_BYTES_MAX == txn.VALUE_BYTES_MAX
+    assert VALUE_BYTES_MAX == operations.VALUE_BYTES_MAX
     wide = {
         'apiVersion': 'v1',
         'kind': 'ConfigMap',
