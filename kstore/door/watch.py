@@ -142,9 +142,9 @@ class WatchStream:
     # -- progress ------------------------------------------------------------------------------------------------
 
     def _report_progress(self) -> None:
-        """Tell the revision up to which all watchers have their events, as soon as none is behind.
+        """Send a progress notification with the revision that all watchers have reached, as soon as none is behind.
 
-        A client resumes after that revision, so nothing is told while a watcher begins later.
+        etcd's client resumes after that revision, so none is sent while a watcher's start revision is still higher.
         """
         self._awaited = {watch_id for watch_id, watcher in self._watchers.items() if not watcher.settle()} or None
         now = self._hub.published

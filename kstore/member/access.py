@@ -1,8 +1,8 @@
 """Auth on the native protocol: it is open to root alone, and a peer must prove that it is one.
 
-A native client is named by its certificate. A peer is whoever listens at its member's address: each member gives every
-peer a secret in the hello that it dials, and shows the secret's hash to anyone who asks. So a member can check an
-incoming peer by dialling the address that it knows for it.
+A native client's user is its certificate's common name. A member that dials a peer sends a secret in its hello, and
+gives the secret's hash to anyone who asks. The peer checks the secret by dialling that member's configured address and
+asking for the hash. So only the process that listens at that address can act as the member.
 """
 
 from __future__ import annotations
