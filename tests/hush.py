@@ -16,7 +16,7 @@ MARK = 'k3epm3hush'
 """Part of every secret value of a test. Fits a bootstrap token's secret, which has 16 lower-case letters and digits."""
 HOMES = re.compile(
     r"""/pods/[^/]+/(volumes|logs|containers|staging)/   # what a pod mounts and prints is the pod's own
-      | /logstore/                                       # holds only what pods have printed
+      | /log/pods/ | /logstore/                          # hold only what pods have printed
       | /layers-\w+/                                     # images are not ours: GnuTLS has keys for its self-tests
       | (^|/)(pki|truststore)[^/]*/ | \.key$ | \.keys$   # keys; kept apart from everything else
       | (^|/)[^/]*kubeconfig[^/]*$ | \.conf$             # credentials of people and components

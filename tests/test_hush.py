@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from kapi.storage.codec import encode
+from knode.logs.directory import LogDirectory
 from tests.hush import MARK, hushed, leaks
 
 TESTS = Path(__file__).parent
@@ -37,6 +38,16 @@ def test_a_secret_in_a_file_meant_for_secrets_is_no_leak(tmp_path: Path, home: s
     path.write_text(hushed('x'))
     found = leaks(tmp_path)
     path.unlink()
+    assert found == []
+
+
+def test_a_secret_that_a_pod_printed_is_no_leak_while_the_pod_remains(tmp_path: Path) -> None:
+    link = tmp_path / 'node-1' / 'pods' / 'u' / 'logs'
+    link.parent.mkdir(parents=True)
+    LogDirectory(tmp_path / 'node-1' / 'log').open({'metadata': {'namespace': 'n', 'name': 'p', 'uid': 'u'}}, link)
+    (link / '0.log').write_text(hushed('x'))
+    found = leaks(tmp_path)
+    (link / '0.log').unlink()
     assert found == []
 
 
