@@ -9,7 +9,6 @@ says that it did nothing.
 from __future__ import annotations
 
 import asyncio
-import functools
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -25,6 +24,7 @@ from kclient.proxies import proxy_for
 from kcore.contracts.causes import HEADER as CAUSE
 from kcore.env import Env
 from kcore.network import http
+from kcore.network.route import Route
 
 log = structlog.get_logger('kclient.transport')
 
@@ -36,14 +36,13 @@ WATCHES = 'watches'
 """The lane without limits: a watch keeps its connection for minutes."""
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
-CONNECT_TIMEOUT_S = 5.0
+CONNECT_TIMEOUT_S = http.CONNECT_TIMEOUT_S
 RETRIES_MAX = 8
 """Attempts after the first one of a request, over all servers."""
 RETRY_AFTER_CAP_S = 10.0
 """Longest pause that a server's `Retry-After` can impose."""
 RELOAD_S = 1.0
 """How often, at most, a request looks whether the credentials' files have changed."""
-_TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
 READS = frozenset({'GET', 'HEAD', 'OPTIONS'})
 FAILED = '<error>'
 """The status code label of an unanswered request, as in client-go."""
@@ -101,7 +100,8 @@ class HttpTransport:
         self._tls: ssl.SSLContext | None = None
         self._looked = env.clock.monotonic()
         self._sessions: dict[str, aiohttp.ClientSession] = {}
-        self._proxy_for = functools.cache(proxy_for)
+        self._routes: dict[tuple[str, str], Route] = {}
+        """By lane and server."""
         self._current = 0
         self._closed = False
 
@@ -110,9 +110,19 @@ class HttpTransport:
         """The server that the next request goes to."""
         return self.config.servers[self._current]
 
-    def _open(self, lane: str) -> aiohttp.ClientSession:
+    def _route(self, lane: str) -> Route:
         if self._closed:
             raise Unavailable(failure(503, 'ServiceUnavailable', 'the client is closed'))
+        server = self.server
+        if (route := self._routes.get((lane, server))) is None:
+            config = self.config
+            route = self._routes[lane, server] = Route(
+                self._session(lane), self._env.clock, server,
+                tls=self._tls, server_name=config.server_name, proxy=proxy_for(server, config.proxy),
+            )  # fmt: skip
+        return route
+
+    def _session(self, lane: str) -> aiohttp.ClientSession:
         if not self._sessions:
             self._tls = self.config.ssl_context()
         if lane not in self._sessions:  # made late: needs a running loop, and must not be shared over a fork
@@ -139,7 +149,7 @@ class HttpTransport:
         except ConfigError as e:
             log.warning('credentials were not read anew', err=str(e))
             return
-        self.config, self._tls = fresh, tls
+        self.config, self._tls, self._routes = fresh, tls, {}
         self._current = min(self._current, len(fresh.servers) - 1)
         log.info('credentials were read anew', file=str(fresh.origin.path if fresh.origin else ''))
 
@@ -201,7 +211,6 @@ class HttpTransport:
             self._observe(Answer(call, host, code, monotonic() - began, attempt))
 
     async def _once(self, call: Call) -> aiohttp.ClientResponse:
-        session = self._open(call.lane)
         await self._refresh()
         headers = CIMultiDict(() if 'Impersonate-User' in call.headers else self.config.acting_as)
         if self.config.token:
@@ -209,18 +218,7 @@ class HttpTransport:
         if call.method not in READS and (cause := causes.CURRENT.get()) is not None:
             headers[CAUSE] = cause.header()
         headers.extend(call.headers)
-        return await session.request(
-            call.method,
-            self.server + call.path,
-            params=call.params,
-            data=call.body,
-            headers=headers,
-            ssl=self._tls if self._tls is not None else True,
-            timeout=_TIMEOUT,
-            server_hostname=self.config.server_name or None,
-            proxy=self._proxy_for(self.server, self.config.proxy) or None,
-            allow_redirects=False,
-        )
+        return await self._route(call.lane).request(call.method, call.path, call.params, headers, call.body)
 
 
 def _retry_after(response: aiohttp.ClientResponse) -> float | None:

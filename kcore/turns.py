@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 
 
 class Turns:
@@ -21,16 +20,8 @@ class Turns:
         self._moved_at = 0.0
         self._watchdog: asyncio.TimerHandle | None = None
 
-    @contextlib.asynccontextmanager
-    async def turn(self) -> AsyncIterator[None]:
-        loop, mine = asyncio.get_running_loop(), object()
-        if await (self._wait() if self._free.locked() else self._free.acquire()):
-            self._began[mine] = loop.time()
-        try:
-            yield
-        finally:
-            self._moved_at = loop.time()
-            self._end(mine)
+    def turn(self) -> AbstractAsyncContextManager[None]:
+        return _Turn(self)
 
     async def _wait(self) -> bool:
         """Wait in the queue, and return whether the task got a slot."""
@@ -72,3 +63,19 @@ class Turns:
     def _end(self, turn: object) -> None:
         if self._began.pop(turn, None) is not None:
             self._free.release()
+
+
+class _Turn:
+    """Each request of a client takes one, and a generator as a context manager costs three times as much."""
+
+    def __init__(self, turns: Turns) -> None:
+        self._turns, self._now = turns, asyncio.get_running_loop().time
+
+    async def __aenter__(self) -> None:
+        turns = self._turns
+        if await (turns._wait() if turns._free.locked() else turns._free.acquire()):
+            turns._began[self] = self._now()
+
+    async def __aexit__(self, *_: object) -> None:
+        self._turns._moved_at = self._now()
+        self._turns._end(self)

@@ -13,6 +13,7 @@ from kcore.meta.gvk import Resource
 HEADER = 'Kubeling-Cause'
 CHARS_MAX = 8_000
 """A longer header is ignored. Common proxies refuse a header line over 8 KiB."""
+_COMPACT = json.JSONEncoder(separators=(',', ':'))
 
 
 class Cause(NamedTuple):
@@ -29,7 +30,7 @@ class Cause(NamedTuple):
     """The scheduler's filter results; see `Verdict`."""
 
     def header(self) -> str:
-        return json.dumps({k: v for k, v in zip(self._fields, self, strict=True) if v}, separators=(',', ':'))
+        return _COMPACT.encode({k: v for k, v in zip(self._fields, self, strict=True) if v})
 
     @classmethod
     def parse(cls, header: str) -> Cause:

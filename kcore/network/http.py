@@ -10,9 +10,9 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
@@ -38,6 +38,8 @@ VERBATIM: Mapping[str, Any] = {
     'skip_auto_headers': ('Accept', 'Accept-Encoding', 'Content-Type', 'User-Agent'),
 }
 """Options of a request that sends only the given headers and leaves the answer's body as it is."""
+
+T = TypeVar('T')
 
 
 class TooLarge(aiohttp.ClientPayloadError):
@@ -66,7 +68,7 @@ def session(
         max_field_size=HEAD_BYTES_MAX,
         max_headers=HEADERS_MAX,
         request_class=_Request,
-        middlewares=(partial(_verify_as_go, env.clock),),
+        middlewares=(partial(verified_as_go, env.clock),),
         **options,
     )
 
@@ -184,9 +186,9 @@ class _BoundedHead(ResponseHandler):
                 self.transport.abort()
 
 
-async def _verify_as_go(
-    clock: Clock, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
-) -> aiohttp.ClientResponse:
+async def verified_as_go(
+    clock: Clock, request: aiohttp.ClientRequest, send: Callable[[aiohttp.ClientRequest], Awaitable[T]]
+) -> T:
     """Connects again when OpenSSL mistook a valid certificate for a self-signed one. Nothing was sent by then."""
     try:
         return await send(request)

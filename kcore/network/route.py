@@ -1,0 +1,124 @@
+"""Many requests to one server, on the connections of a session of `kcore.network.http`.
+
+`ClientSession.request` works out the host, proxy, credentials, cookies and default headers for each request, and sends
+the body from a task of its own. That was a tenth of the controller manager's CPU. A `Route` works them out once.
+aiohttp still opens and keeps the connections, and parses the answers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Mapping
+
+import aiohttp
+from aiohttp.connector import Connection
+from aiohttp.helpers import TimerNoop
+from aiohttp.http_writer import StreamWriter
+from multidict import CIMultiDict, CIMultiDictProxy
+from yarl import URL
+
+from kcore.env import Clock
+from kcore.network.http import HEAD_BYTES_MAX, HEADERS_MAX, verified_as_go
+
+IDEMPOTENT = frozenset({'GET', 'HEAD', 'OPTIONS', 'TRACE', 'PUT', 'DELETE'})
+"""These are sent once more if the connection breaks, since the server may just have closed it. RFC 9112, 9.3.1."""
+_WITHOUT_BODY = frozenset({'GET', 'HEAD', 'OPTIONS', 'TRACE'})
+_WITH_TYPE = frozenset({'POST', 'PUT', 'PATCH'})
+_BROKEN = aiohttp.ClientOSError, aiohttp.ServerDisconnectedError, aiohttp.ClientConnectionResetError
+
+
+class Route:
+    def __init__(
+        self,
+        session: aiohttp.ClientSession,
+        clock: Clock,
+        server: str,
+        *,
+        tls: ssl.SSLContext | None = None,
+        server_name: str = '',
+        proxy: str = '',
+    ) -> None:
+        """Raises InvalidURL. Needs a running loop."""
+        assert session.connector is not None
+        self._session, self._connector, self._clock, self._server = session, session.connector, clock, server
+        self._loop = asyncio.get_running_loop()
+        self._model = session._request_class(
+            'GET', _parse(server), headers=session.headers, loop=self._loop, session=session, ssl=tls or True,
+            server_hostname=server_name or None, proxy=_parse(proxy) if proxy else None,
+        )  # fmt: skip
+        """Selects the connections, and holds the headers that all requests have."""
+        self._is_absolute = bool(proxy) and not self._model.is_ssl()
+
+    async def request(
+        self, method: str, path: str, params: Mapping[str, str], headers: Mapping[str, str], body: bytes | None
+    ) -> aiohttp.ClientResponse:
+        """Like `ClientSession.request` without redirects. The caller reads or releases the body. Raises ClientError."""
+        method, url = method.upper(), _parse(self._server + path)
+        if params:
+            url = url.extend_query(params)
+        may_repeat = method in IDEMPOTENT
+        while True:
+            connection = await verified_as_go(self._clock, self._model, self._connect)
+            try:
+                return await self._exchange(connection, method, url, self._headers(method, headers, body), body)
+            except BaseException as e:
+                connection.close()
+                if not (may_repeat and isinstance(e, _BROKEN)):
+                    raise
+                may_repeat = False
+
+    async def _connect(self, model: aiohttp.ClientRequest) -> Connection:
+        try:
+            return await self._connector.connect(model, [], self._session.timeout)
+        except TimeoutError as e:
+            raise aiohttp.ConnectionTimeoutError(f'Connection timeout to host {self._server}') from e
+        except aiohttp.ClientError:
+            raise
+        except OSError as e:
+            raise aiohttp.ClientOSError(*e.args) from e
+
+    def _headers(self, method: str, given: Mapping[str, str], body: bytes | None) -> CIMultiDict[str]:
+        headers = self._model.headers.copy()  # after connecting, which adds the proxy's credentials
+        headers.update(given)
+        if body is not None or method not in _WITHOUT_BODY:
+            headers['Content-Length'] = str(len(body or b''))
+        if body is not None or method in _WITH_TYPE:
+            headers.setdefault('Content-Type', 'application/octet-stream')
+        return headers
+
+    async def _exchange(
+        self, connection: Connection, method: str, url: URL, headers: CIMultiDict[str], body: bytes | None
+    ) -> aiohttp.ClientResponse:
+        protocol = connection.protocol
+        assert protocol is not None
+        protocol.set_response_params(
+            skip_payload=method == 'HEAD', read_until_eof=True,
+            max_line_size=HEAD_BYTES_MAX, max_field_size=HEAD_BYTES_MAX, max_headers=HEADERS_MAX,
+        )  # fmt: skip
+        writer = StreamWriter(protocol, self._loop)
+        target = url.with_user(None).with_fragment(None) if self._is_absolute else url.raw_path_qs
+        await writer.write_headers(f'{method} {target} HTTP/1.1', headers)
+        if body:
+            await writer.write(body, drain=False)  # a server may answer before it has read all
+        writer.set_eof()
+        response = aiohttp.ClientResponse(
+            method, url, writer=None, continue100=None, timer=TimerNoop(), traces=[], loop=self._loop,
+            request_info=aiohttp.RequestInfo(url, method, CIMultiDictProxy(headers), url),
+            session=self._session, stream_writer=writer,
+        )  # fmt: skip
+        try:
+            return await response.start(connection)
+        except BaseException:
+            response.close()
+            raise
+
+
+def _parse(text: str) -> URL:
+    try:
+        url = URL(text)
+    except ValueError as e:
+        raise aiohttp.InvalidURL(text) from e
+    if not url.raw_host:
+        raise aiohttp.InvalidURL(text)
+    return url
