@@ -3,6 +3,7 @@
 Theory: the same (source, object, type, reason, message) becomes one Event whose `count` grows; from the tenth different
 message of one reason on they are combined into one, until ten minutes pass without any; each object has a bucket of 25
 events, refilled by one every five minutes, and what the bucket holds back still counts. `Correlator` is pure.
+Repetitions that wait together are sent in one write.
 Source: client-go tools/record/events_cache.go.
 """
 
@@ -14,7 +15,7 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Generic, Literal, NoReturn, TypeVar
+from typing import Generic, Literal, NamedTuple, NoReturn, TypeVar
 
 import structlog
 
@@ -22,7 +23,7 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, ApiError, ClientError, Forbidden, NotFound
 from kcore.env import Env
 from kcore.meta.gvk import EVENTS
-from kcore.meta.objects import Obj, uid_of
+from kcore.meta.objects import Obj, name_of, uid_of
 from kcore.meta.times import format_micro, format_time
 from kcore.tasks import start
 
@@ -75,6 +76,12 @@ class _Known:
     name: str
     count: int
     first: datetime
+
+
+class _Write(NamedTuple):
+    fact: Fact
+    event: Obj
+    is_new: bool
 
 
 _Key = tuple[str, ...]
@@ -247,6 +254,8 @@ class EventRecorder:
         self._queue: deque[Fact] = deque()
         self._objects: deque[deque[Fact]] = deque()
         """What is being sent: the facts of one object in each."""
+        self._interrupted: deque[deque[_Write]] = deque()
+        """What cancelled senders have left for the flush."""
         self._wake = asyncio.Event()
         self.dropped = 0
         """Events lost to the limits."""
@@ -291,7 +300,7 @@ class EventRecorder:
                 async with asyncio.timeout(FLUSH_S):
                     await self._send_waiting()
         finally:
-            if lost := len(self._queue) + sum(map(len, self._objects)):
+            if lost := len(self._queue) + sum(map(len, (*self._objects, *self._interrupted))):
                 self.dropped += lost
                 log.warning('events lost at the end', count=lost)
 
@@ -299,10 +308,8 @@ class EventRecorder:
         self._wake.clear()
         self._objects.extend(self._by_object())
         self._queue.clear()
-        if not self._objects:
-            return
         async with asyncio.TaskGroup() as group:
-            for n in range(min(SENDERS, len(self._objects))):
+            for n in range(min(SENDERS, len(self._objects) + len(self._interrupted))):
                 start(group, f'event sender {n}', self._send_all())
 
     def _by_object(self) -> Iterable[deque[Fact]]:
@@ -312,31 +319,40 @@ class EventRecorder:
         return found.values()
 
     async def _send_all(self) -> None:
-        while self._objects:
-            facts = self._objects.popleft()
+        while self._interrupted or self._objects:
+            writes = self._interrupted.popleft() if self._interrupted else self._correlate(self._objects.popleft())
             try:
-                while facts:
-                    await self._send(facts.popleft())
+                while writes:
+                    await self._send(writes.popleft())
             finally:
-                if facts:  # cancelled: what is left is for the flush
-                    self._objects.append(facts)
+                if writes:
+                    self._interrupted.append(writes)
 
-    async def _send(self, fact: Fact) -> None:
-        taken = self._correlator.take(fact, self._env.clock.monotonic(), self._env.new_uid().replace('-', '')[:16])
-        if taken is None:
-            self.dropped += 1
-            return
+    def _correlate(self, facts: Iterable[Fact]) -> deque[_Write]:
+        """One write for each Event of these facts, with its last count and message."""
+        writes: dict[str, _Write] = {}
+        for fact in facts:
+            suffix = self._env.new_uid().replace('-', '')[:16]
+            if (taken := self._correlator.take(fact, self._env.clock.monotonic(), suffix)) is None:
+                self.dropped += 1
+                continue
+            name, event, count = taken
+            replaced = writes.pop(name, None)
+            writes[name] = _Write(fact, event, replaced.is_new if replaced else count == 1)
+        return deque(writes.values())
+
+    async def _send(self, write: _Write) -> None:
+        fact, event, is_new = write
         await asyncio.sleep(self._pace.take(self._env.clock.monotonic()))
-        name, event, count = taken
         for attempt in range(ATTEMPTS_MAX):
             try:
-                await self._write(name, event, count)
+                await self._write(event, is_new=is_new)
             except (Forbidden, AlreadyExists) as e:  # a namespace that goes away, or sent before we heard of it
                 log.debug('event refused', err=str(e))
                 return
             except NotFound:
                 self._correlator.forget(fact, event['message'])
-                count = 1
+                is_new = True
             except ApiError as e:
                 if 400 <= e.code < 500 and e.code != 429:
                     log.warning('event refused', err=str(e))
@@ -348,9 +364,9 @@ class EventRecorder:
                 return
         self.dropped += 1
 
-    async def _write(self, name: str, event: Obj, count: int) -> None:
-        if count == 1:
+    async def _write(self, event: Obj, *, is_new: bool) -> None:
+        if is_new:
             await self._client.create(EVENTS, event)
             return
         change = {k: event[k] for k in (('series',) if 'series' in event else ('count', 'lastTimestamp', 'message'))}
-        await self._client.patch(EVENTS, name, change, event['metadata']['namespace'])
+        await self._client.patch(EVENTS, name_of(event), change, event['metadata']['namespace'])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, datetime
 
+from kclient.api import Client
 from kclient.events import (
     BURST,
     QUEUE_MAX,
@@ -16,6 +17,7 @@ from kclient.events import (
     Fact,
     Pace,
 )  # fmt: skip
+from kclient.kubeconfig import ClientConfig
 from tests.support.waiting import until
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
@@ -195,3 +197,18 @@ def test_an_event_count_restarts_only_when_its_entry_is_evicted_or_its_object_is
     correlator.forget_object('c')
     correlator.forget_object('b')
     assert counts('ab') == [4, 1]
+
+
+async def test_repetitions_that_wait_together_are_one_write(api, env):
+    heard = []
+    async with Client(ClientConfig((api.url,)), env, user_agent='test', observe=heard.append) as client:
+        recorder = EventRecorder(client, env, 'me')
+        for _ in range(2):
+            task = asyncio.ensure_future(recorder.run())
+            await asyncio.sleep(0)
+            for message in 'abaa':
+                recorder.event(POD, 'Normal', 'Why', message)
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+    assert [answer.call.method for answer in heard] == ['POST', 'POST', 'PATCH', 'PATCH']
+    assert {event['message']: event['count'] for event in api.all('events')} == {'a': 6, 'b': 2}
