@@ -88,7 +88,7 @@ class Informer:
         """Call `handler(old, new)` on every change; known objects are delivered at once as new."""
         self._handlers.append(handler)
         for obj in self.store.list():
-            _call(handler, None, obj)
+            _notify((handler,), None, obj)
 
     @property
     def has_synced(self) -> bool:
@@ -163,13 +163,16 @@ class Informer:
         """Apply the reflector's operations to the store, and call the handlers."""
         for op in ops:
             match op:
+                case Put(object=obj):
+                    key = key_of(obj)
+                    obj = self._condensed(key, obj)
+                    if self._staged is not None:
+                        self._staged[key] = obj
+                    else:
+                        self._put(key, obj)
+                        self._see(obj['metadata'].get('resourceVersion'))
                 case Begin():
                     self._staged = {}
-                case Put(object=obj) if self._staged is not None:
-                    self._staged[key_of(obj)] = self._condensed(obj)
-                case Put(object=obj):
-                    self._put(self._condensed(obj))
-                    self._see(obj['metadata'].get('resourceVersion'))
                 case Delete(object=obj) if self._staged is not None:
                     self._staged.pop(key_of(obj), None)
                 case Delete(object=obj):
@@ -178,11 +181,11 @@ class Informer:
                 case Commit(resource_version=rv):
                     self._commit(rv)
 
-    def _condensed(self, obj: Obj) -> Obj:
+    def _condensed(self, key: str, obj: Obj) -> Obj:
         """Transform an object, and share its equal parts with its last version, or else with the object before it."""
         if self._transform is not None:
             self._transform(obj)
-        known = self.store.get(key_of(obj))
+        known = self.store.get(key)
         self._latest = share(obj, known if known is not None else self._latest)
         return self._latest
 
@@ -190,8 +193,8 @@ class Informer:
         staged, self._staged = self._staged or {}, None
         for key in sorted(self.store.keys() - staged.keys()):
             self._remove(key)
-        for obj in staged.values():
-            self._put(obj)
+        for key, obj in staged.items():
+            self._put(key, obj)
         self.resource_version = resource_version
         self._see(resource_version)
         self._synced.set()
@@ -200,29 +203,28 @@ class Informer:
         if revision and revision.isdigit():
             self.seen_revision = max(self.seen_revision, int(revision))
 
-    def _put(self, obj: Obj) -> None:
-        known = self.store.get(key_of(obj))
-        if known is not None and known['metadata'].get('resourceVersion') == obj['metadata'].get('resourceVersion'):
-            return
-        if known is not None and known['metadata'].get('uid') != obj['metadata'].get('uid'):
-            self._remove(key_of(obj))  # deleted and recreated during a gap in the watch
-        old = self.store.put(obj)
-        for handler in self._handlers:
-            _call(handler, old, obj)
+    def _put(self, key: str, obj: Obj) -> None:
+        if (known := self.store.get(key)) is not None:
+            before, after = known['metadata'], obj['metadata']
+            if before.get('resourceVersion') == after.get('resourceVersion'):
+                return
+            if before.get('uid') != after.get('uid'):
+                self._remove(key)  # deleted and recreated during a gap in the watch
+        _notify(self._handlers, self.store.put(obj), obj)
 
     def _remove(self, key: str) -> None:
         old = self.store.remove(key)
         if old is not None:
-            for handler in self._handlers:
-                _call(handler, old, None)
+            _notify(self._handlers, old, None)
 
 
-def _call(handler: Handler, old: Obj | None, new: Obj | None) -> None:
-    """Call a handler and log its exception, which must not stop the shared cache."""
-    try:
-        handler(old, new)
-    except Exception as e:
-        log.error('informer handler failed', err=f'{type(e).__name__}: {e}', exc_info=e)
+def _notify(handlers: Iterable[Handler], old: Obj | None, new: Obj | None) -> None:
+    """Call the handlers and log their exceptions, which must not stop the shared cache."""
+    for handler in handlers:
+        try:
+            handler(old, new)
+        except Exception as e:
+            log.error('informer handler failed', err=f'{type(e).__name__}: {e}', exc_info=e)
 
 
 class InformerSet:
@@ -253,7 +255,7 @@ class InformerSet:
         objects is reused.
         """
         whole = (r, namespace, label_selector, field_selector, False)
-        identity = (*whole[:4], metadata_only and whole not in self._informers)
+        identity = (*whole[:4], True) if metadata_only and whole not in self._informers else whole
         informer = self._informers.get(identity)
         if informer is None:
             informer = Informer(

@@ -136,6 +136,8 @@ class Reflector:
     def feed(self, reply: ObjectList | WatchEvent | Lost | Refused) -> list[StoreOp]:
         """Take a reply, and return the store operations that follow. A reply that was not asked for is ignored."""
         match reply, self.state:
+            case WatchEvent() as event, Watching():
+                return self._event(event)
             case Refused(), _:
                 self._streams, self.state = False, Empty()
             case Lost(gone=gone), Empty() | Streaming():
@@ -144,8 +146,6 @@ class Reflector:
                 self.state = Empty()
             case ObjectList() as page, Empty() | Listing():
                 return self._page(page)
-            case WatchEvent() as event, Watching():
-                return self._event(event)
             case WatchEvent() as event, Empty() | Streaming():
                 return self._initial(event)
         return []

@@ -26,7 +26,7 @@ from kcore.ages import Deadlines
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, controller_of, key_of, namespace_of, status_of
+from kcore.meta.objects import Obj, controller_of, deleting, key_of, namespace_of, status_of
 from kcore.meta.patch import two_way_merge_patch
 
 CONTROLLER_INDEX = 'controller'
@@ -295,12 +295,13 @@ def controller_keys(kind: Resource) -> Keys:
     def keys(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
         found: dict[str, None] = {}
         for obj in (old, new):
-            ref = controller_of(obj) if obj is not None else None
-            if obj is None or ref is None or ref.get('kind') != kind.kind or ref.get('apiVersion') != kind.api_version:
+            if obj is None:
                 continue
-            found[f'{namespace_of(obj)}/{ref["name"]}' if kind.namespaced else str(ref['name'])] = None
-        if new is not None and controller_of(new) is None and not new['metadata'].get('deletionTimestamp'):
-            found.update(dict.fromkeys(_adopters(c, kind, new)))
+            if (ref := controller_of(obj)) is None:
+                if obj is new and not deleting(obj):
+                    found.update(dict.fromkeys(_adopters(c, kind, obj)))
+            elif ref.get('kind') == kind.kind and ref.get('apiVersion') == kind.api_version:
+                found[f'{namespace_of(obj)}/{ref["name"]}' if kind.namespaced else str(ref['name'])] = None
         return found
 
     return keys

@@ -21,7 +21,7 @@ from kclient.events import EventRecorder
 from kclient.informer import InformerSet, strip_managed_fields
 from kclient.queue import WorkQueue
 from kcontrol.config import ControlConfig
-from kcontrol.controller import Controller, Ctx, Keys, Loop, Result, Terminal, controller_keys
+from kcontrol.controller import Controller, Ctx, Keys, Loop, Result, Terminal, controller_keys, no_keys
 from kcontrol.figures import RUNNING
 from kcontrol.metrics import Metrics
 from kcontrol.templates import FEDERATION, WORKLOAD_CONTROLLERS, Templates
@@ -275,11 +275,13 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
         primary = resource == declared.primary
 
         def changed(old: Obj | None, new: Obj | None) -> None:
-            for key in sorted(keys(ctx, old, new)):  # a set has another order in each process
-                triggers.add(key, trigger_of(resource, old, new, primary=primary))
-                ctx.queue.add(key)
+            if found := keys(ctx, old, new):
+                for key in sorted(found):  # a set has another order in each process
+                    triggers.add(key, trigger_of(resource, old, new, primary=primary))
+                    ctx.queue.add(key)
 
-        ctx.informer(resource).on_change(changed)
+        if keys is not no_keys:
+            ctx.informer(resource).on_change(changed)
 
     follow(declared.primary, declared.concerns)
     ctx.informer(declared.primary).on_change(ctx.recorder.forget_deleted)

@@ -41,6 +41,9 @@ class Selectors:
     def __init__(self) -> None:
         self._index: SelectorIndex[str, tuple[str, LabelSelector]] = SelectorIndex()
 
+    def __len__(self) -> int:
+        return len(self._index)
+
     def put(self, key: str, selector: LabelSelector | None) -> None:
         self._index.discard(key)
         if selector is not None and not selector.nothing:
@@ -56,10 +59,10 @@ class Selectors:
                     yield key
 
 
-def selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj | None) -> Iterator[str]:
+def selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj | None) -> Iterable[str]:
     """Keys of the objects of `r` that select one of `objects` in their namespace. A key may repeat."""
     indexes: dict[Resource, Selectors] = c.state.setdefault('selectors', {})
-    if r not in indexes:
-        index = indexes[r] = Selectors()
-        c.informer(r).on_change(lambda old, new: index.put(key_of(new or old or {}), selector_of(new) if new else None))
-    return indexes[r].selecting(objects)
+    if (index := indexes.get(r)) is None:
+        made = index = indexes[r] = Selectors()
+        c.informer(r).on_change(lambda old, new: made.put(key_of(new or old or {}), selector_of(new) if new else None))
+    return index.selecting(objects) if index else ()

@@ -212,6 +212,9 @@ class SelectorIndex(Generic[K, V]):
         self._filed: dict[K, Label | None] = {}
         self._entries: dict[Label | None, dict[K, V]] = {}
 
+    def __len__(self) -> int:
+        return len(self._filed)
+
     def get(self, key: K) -> V | None:
         return self._entries.get(self._filed.get(key), {}).get(key)
 

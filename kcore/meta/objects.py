@@ -72,7 +72,11 @@ def deleting(obj: AnyObj) -> bool:
 
 def controller_of(obj: AnyObj) -> dict[str, Any] | None:
     """The one owner reference with `controller: true`."""
-    return next((ref for ref in meta(obj).get('ownerReferences') or () if ref.get('controller')), None)
+    ref: Obj
+    for ref in meta(obj).get('ownerReferences') or ():
+        if ref.get('controller'):
+            return ref
+    return None
 
 
 def owner_ref(owner: AnyObj, resource: Resource) -> dict[str, Any]:
@@ -99,8 +103,11 @@ def get_path(obj: AnyObj, path: str) -> Any:
 
 def get_condition(obj: AnyObj, kind: str) -> dict[str, Any] | None:
     """The entry of `status.conditions` whose type is `kind`."""
-    conditions = status_of(obj).get('conditions') or ()
-    return next((c for c in conditions if c.get('type') == kind), None)
+    condition: Obj
+    for condition in status_of(obj).get('conditions') or ():
+        if condition.get('type') == kind:
+            return condition
+    return None
 
 
 def condition_is(obj: AnyObj, kind: str, status: str = 'True') -> bool:

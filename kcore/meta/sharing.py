@@ -25,7 +25,10 @@ def share(new: Any, model: Any) -> Any:
             return model
         for key, value in new.items():
             theirs = model.get(key)
-            if theirs is not None and theirs is not value:
+            if type(value) is str:  # most values are, and a call costs more than the comparison
+                if value == theirs:
+                    new[key] = theirs
+            elif theirs is not None and theirs is not value:
                 new[key] = share(value, theirs)
     elif kind is list:
         if new == model and _same_json(new, model):

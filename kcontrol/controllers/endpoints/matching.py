@@ -21,20 +21,15 @@ def pods_of(c: Ctx, service: Obj) -> list[Obj]:
 
 def services_of_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Services that select the pod, by its labels before or after."""
-    if old is not None and new is not None and not _matters(old, new):
-        return ()
-    return selecting(c, SERVICES, _selector_of, old, new)
+    found = set(selecting(c, SERVICES, _selector_of, old, new))
+    return () if found and old is not None and new is not None and _shown(old) == _shown(new) else found
 
 
-def _matters(old: Obj, new: Obj) -> bool:
-    """Whether anything changed that a Service's endpoints show."""
-
-    def shown(pod: Obj) -> tuple[object, ...]:
-        spec, status, meta = spec_of(pod), status_of(pod), pod['metadata']
-        ready = [x.get('status') for x in status.get('conditions') or () if x.get('type') == 'Ready']
-        return (
-            meta.get('labels'), meta.get('deletionTimestamp'), meta.get('uid'), spec.get('nodeName'),
-            status.get('podIP'), status.get('podIPs'), status.get('phase'), ready,
-        )  # fmt: skip
-
-    return shown(old) != shown(new)
+def _shown(pod: Obj) -> tuple[object, ...]:
+    """What a Service's endpoints show of a pod."""
+    spec, status, meta = spec_of(pod), status_of(pod), pod['metadata']
+    ready = [x.get('status') for x in status.get('conditions') or () if x.get('type') == 'Ready']
+    return (
+        meta.get('labels'), meta.get('deletionTimestamp'), meta.get('uid'), spec.get('nodeName'),
+        status.get('podIP'), status.get('podIPs'), status.get('phase'), ready,
+    )  # fmt: skip

@@ -63,13 +63,17 @@ def _on_policy(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _on_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    if old and new and (address_of(old), labels_of(old)) == (address_of(new), labels_of(new)):
+    if not _groups(c).by_pod or (old and new and _as_peer(old) == _as_peer(new)):
         return
     for pod in filter(address_of, filter(None, (old, new))):
         namespace, labels = namespace_of(pod), labels_of(pod)
         for name, group in _groups(c).by_pod.candidates({**labels, IN_NAMESPACE: namespace}):
             if group.pods.matches(labels) and group.namespaces.matches(labels_of(c.get(NAMESPACES, namespace) or {})):
                 yield name
+
+
+def _as_peer(pod: Obj) -> object:
+    return address_of(pod), labels_of(pod)
 
 
 def _on_namespace(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:

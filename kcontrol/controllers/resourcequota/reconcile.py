@@ -22,10 +22,13 @@ RECOUNT_S = 300.0
 def quotas_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Quotas of the namespace of an object that came, went or ended."""
     obj = new if new is not None else old
-    if obj is None or (old is not None and new is not None and _weight(old) == _weight(new)):
+    if obj is None:
         return ()
     is_class = obj.get('kind') == DEVICECLASSES.kind
-    return map(key_of, c.list(RESOURCEQUOTAS) if is_class else c.in_namespace(RESOURCEQUOTAS, namespace_of(obj)))
+    quotas = c.list(RESOURCEQUOTAS) if is_class else c.in_namespace(RESOURCEQUOTAS, namespace_of(obj))
+    if not quotas or (old is not None and new is not None and _weight(old) == _weight(new)):
+        return ()
+    return map(key_of, quotas)
 
 
 def _weight(obj: Obj) -> object:

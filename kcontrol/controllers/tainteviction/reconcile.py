@@ -44,11 +44,12 @@ def _wait_s(c: Ctx, pod: Obj) -> float | None:
 
 
 def pod_that_may_go(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that came to its node, changed what it tolerates, or ended."""
-    if old is not None and new is not None and _fate(old) == _fate(new):
+    """A pod that came to a tainted node, changed what it tolerates, or ended. `pods_of_node` follows the taints."""
+    pod = new or old or {}
+    node = c.get(NODES, name) if (name := pod['spec'].get('nodeName')) else None
+    if not (node and no_execute(node)) and key_of(pod) not in c.state.get('planned', ()):
         return ()
-    pod = new if new is not None else old
-    return (key_of(pod),) if pod is not None and pod['spec'].get('nodeName') else ()
+    return () if old is not None and new is not None and _fate(old) == _fate(new) else (key_of(pod),)
 
 
 def _fate(pod: Obj) -> tuple[object, ...]:
