@@ -31,6 +31,10 @@ VALUE = b'x' * 256
 MEMBERS = 3
 
 
+class CannotRun(Exception):
+    """A benchmark cannot be measured. The message tells the user why."""
+
+
 @dataclass(frozen=True)
 class Side:
     """A store that can be measured."""
@@ -55,7 +59,11 @@ class Settings:
     """What was measured, in order."""
     ours: Side = field(default_factory=lambda: Side('kubeling', 'kubeling', kstore))
     against: Path | None = None
-    """Another checkout, whose clusters the benchmark of images compares with."""
+    """Another checkout, whose clusters are the peer."""
+    kubernetes: bool = False
+    """Whether Kubernetes is the peer."""
+    programs: Path | None = None
+    """The folder of Kubernetes' programs; None for the PATH."""
 
     def wants(self, bench: str, case: str) -> bool:
         return self.cases is None or (bench, case) in self.cases
@@ -349,6 +357,10 @@ def emit(bench: str, case: str, figures: Figures, peer: tuple[str, Figures] | No
             }
             text += f' ({peer[0]}: {other:,.2f}, ×{value / other:.2f})' if other else ''
         record['runs'] = len(runs)
+        if len(runs) > 1:
+            record['range'] = [round(min(runs), 3), round(max(runs), 3)]
+            if 'peer' in record:
+                record['peer_range'] = [round(pick(peer[1].values[metric]), 3) for pick in (min, max)]
         print(json.dumps(record), flush=True)
         shown.append(text)
     print(f'{bench:16s} {case:32s} {"   ".join(shown)}', file=sys.stderr, flush=True)

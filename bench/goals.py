@@ -113,6 +113,16 @@ CLUSTER = (
     Goal('dashboard', '1000 pods', 'first_rows_ms', most=1_000),
     Goal('dashboard', '* pods', 'frame_cpu_ms', most=16),
 )
+KUBERNETES = (
+    *(
+        Goal('control-plane', row, metric, ratio)
+        for row in ('deployments', '*-pods', '*-pods-alone', '*-custom')
+        for metric, ratio in (('cpu_us', 0.2), ('p99_ms', 1))
+    ),
+    *(Goal('control-plane', row, 'ops_per_s', 4) for row in ('deployments', '[!w]*-pods', '*-alone', '[!w]*-custom')),
+    *(Goal('control-plane', row, 'ops_per_s', 5) for row in ('watch-pods', 'watch-custom')),
+)
+"""The targets against the control plane of Kubernetes, with each side's best wire."""
 BUSY = (Goal('*', '*', '*_per_s', 1),)
 """The target beside busy loops: no rate falls behind the peer's."""
 
@@ -121,7 +131,7 @@ def goals_of(argv: Sequence[str]) -> Sequence[Goal]:
     """The targets for a benchmark with these arguments."""
     if '--beside' in argv:
         return BUSY
-    return ETCD_PROTOCOL if ('--protocol', 'etcd') in pairwise(argv) else STORE + CLUSTER
+    return ETCD_PROTOCOL if ('--protocol', 'etcd') in pairwise(argv) else STORE + CLUSTER + KUBERNETES
 
 
 def matching(goals: Sequence[Goal], bench: str, case: str, metric: str) -> list[Goal]:

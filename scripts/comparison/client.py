@@ -90,5 +90,11 @@ class Client:
             body = protobuf.decode(data, gates=self.gates)
         return Answer(response.status, body, tuple(response.headers.get_all('Warning', ())))
 
+    def read(self, path: str, media: str) -> bytes:
+        """The body of a GET, which is not decoded."""
+        self._connection.close()  # the server may have closed it
+        self._connection.request('GET', path, headers={**self._headers, 'Accept': media})
+        return self._connection.getresponse().read()
+
     def close(self) -> None:
         self._connection.close()

@@ -54,11 +54,10 @@ class Side:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def program(self, name: str) -> str:
-        """The path of one of upstream's programs. One that was installed with kube-apiserver is preferred."""
-        server = shutil.which('kube-apiserver', path=self._programs)
-        if found := server and (shutil.which(name, path=Path(server).resolve().parent) or shutil.which(name)):
-            return found
-        raise SetupError(f'{name} is not in {self._programs or "the PATH"}; run `{INSTALL}`, then pass --bin DIR/bin')
+        return program(name, self._programs)
+
+    def pids(self) -> dict[str, int]:
+        return {name: process.pid for name, process in self._processes.items()}
 
     def start(self, name: str, *command: str | Path) -> None:
         """Run a process until the comparison ends. It logs to `<folder>/<name>.log`."""
@@ -100,6 +99,14 @@ class Side:
                     return
             time.sleep(0.2)
         raise SetupError(f'the API server of the side "{self.name}" is not ready after {START_S:.0f} s')
+
+
+def program(name: str, folder: Path | None) -> str:
+    """The path of one of upstream's programs. One that was installed with kube-apiserver is preferred."""
+    server = shutil.which('kube-apiserver', path=folder)
+    if found := server and (shutil.which(name, path=Path(server).resolve().parent) or shutil.which(name)):
+        return found
+    raise SetupError(f'{name} is not in {folder or "the PATH"}; run `{INSTALL}`, then pass --bin DIR/bin')
 
 
 def free_port() -> int:

@@ -1,0 +1,118 @@
+"""`python -m bench control-plane`: the whole control plane under load, alone or against Kubernetes.
+
+A row is measured on each of its wires, as the case ROW/WIRE. The case ROW has each side's best figures. `cpu_us` is
+the time of all processes for one operation, and `writes` counts the store's revisions for one. `--case` takes
+patterns, such as `get-pods`, `*-custom` or `*/json-http1`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections import defaultdict
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from fnmatch import fnmatchcase
+from typing import Any
+
+import uvloop
+
+from bench.common import CannotRun, Figures, Settings, emit
+from bench.control_plane import planes
+from bench.control_plane.objects import CUSTOM, PODS
+from bench.control_plane.wires import JSON_1, JSON_2, PROTOBUF_1, PROTOBUF_2, WrongAnswer
+from bench.control_plane.work import Measured, Sizes, Work
+from kcore.features.gates import DEFAULT
+from scripts.comparison.sides import SetupError
+
+NAME, OURS = 'control-plane', 'Kubeling'
+WIRES = {PODS: (JSON_1, PROTOBUF_1, PROTOBUF_2), CUSTOM: (JSON_1, JSON_2)}
+"""client-go uses the last of each. Custom resources have no protobuf."""
+ROWS = {
+    'get-pods': (Work.get, PODS),
+    'list-pods': (Work.list, PODS),
+    'patch-pods': (Work.patch, PODS),
+    'watch-pods': (Work.watch, PODS),
+    'get-custom': (Work.get, CUSTOM),
+    'list-custom': (Work.list, CUSTOM),
+    'patch-custom': (Work.patch, CUSTOM),
+    'watch-custom': (Work.watch, CUSTOM),
+    'create-custom': (Work.create, CUSTOM),
+    'create-pods-alone': (functools.partial(Work.create, clients=1), PODS),
+    'create-pods': (Work.create, PODS),
+}
+"""The creates come last, since they leave more objects on the faster side."""
+CASES: dict[str, Callable[[Work], Coroutine[Any, Any, Measured]]] = {
+    'deployments': Work.deploy,
+    **{
+        f'{row}/{wire.name}': functools.partial(measure, kind=kind, wire=wire)
+        for row, (measure, kind) in ROWS.items()
+        for wire in WIRES[kind]
+    },
+}
+Start = Callable[[], contextlib.AbstractContextManager[planes.Plane]]
+
+
+def chosen(patterns: Sequence[str]) -> list[str]:
+    """The cases that match, in the order of their measurement. Raises CannotRun."""
+
+    def matches(case: str, pattern: str) -> bool:
+        return fnmatchcase(case, pattern) or fnmatchcase(case.partition('/')[0], pattern)
+
+    known = ['start', *CASES]
+    for pattern in patterns:
+        if not any(matches(case, pattern) for case in known):
+            wires = dict.fromkeys(wire.name for wires in WIRES.values() for wire in wires)
+            raise CannotRun(
+                f'no case matches {pattern!r}. The cases are start, deployments, and ROW or ROW/WIRE with the rows '
+                f'{", ".join(ROWS)} and the wires {", ".join(wires)}'
+            )
+    return [case for case in known if any(matches(case, pattern) for pattern in patterns)]
+
+
+def best(wires: Sequence[Figures]) -> Figures:
+    """The figures of the fastest wire, with the lowest CPU time and the lowest p99 of any wire."""
+    values = dict(max(wires, key=lambda figures: figures.median('ops_per_s')).values)
+    for metric in ('cpu_us', 'p99_ms'):
+        values[metric] = min(wires, key=lambda figures: figures.median(metric)).values[metric]
+    return Figures(values)
+
+
+def _sides(settings: Settings) -> dict[str, Start]:
+    if settings.kubernetes:
+        upstream = planes.Upstream.find(settings.programs)
+        return {OURS: lambda: planes.kubeling(upstream.gates), upstream.name: upstream.start}
+    sides: dict[str, Start] = {OURS: lambda: planes.kubeling(DEFAULT)}
+    if other := settings.against:
+        sides[str(other)] = lambda: planes.kubeling(DEFAULT, other.resolve())
+    return sides
+
+
+def _measure(start: Start, cases: Sequence[str], settings: Settings) -> Iterator[tuple[str, Measured]]:
+    """One run on a fresh control plane."""
+    sizes = Sizes(objects=60, watchers=5, replicas=1, idle_s=0) if settings.smoke else Sizes()
+    with start() as plane:
+        work = Work(plane, sizes, settings.seconds)
+        if 'start' in cases:
+            yield 'start', {'start_s': work.start_s, 'idle_mb': work.idle_mb()}
+        work.prepare()
+        for case in filter(CASES.__contains__, cases):
+            yield case, uvloop.run(CASES[case](work))
+
+
+def run(settings: Settings) -> None:
+    cases = chosen([case for _, case in settings.cases] if settings.cases else ['*'])
+    found: dict[str, dict[str, Figures]] = {case: defaultdict(Figures) for case in cases}
+    side = ''
+    try:
+        sides = _sides(settings)
+        for _ in range(settings.runs):
+            for side, start in sides.items():
+                for case, measured in _measure(start, cases, settings):
+                    found[case][side].add(**measured)
+    except (SetupError, WrongAnswer) as error:
+        raise CannotRun(f'{side}: {error}' if side else str(error)) from error
+    for row in ROWS:
+        if len(wires := [found[case] for case in cases if case.startswith(f'{row}/')]) > 1:
+            found[row] = {side: best([wire[side] for wire in wires]) for side in sides}
+    for case, figures in found.items():
+        emit(NAME, case, figures.pop(OURS), next(iter(figures.items()), None))

@@ -1,0 +1,199 @@
+"""The work that one control plane is given, and what it costs."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import itertools
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+import orjson
+
+from bench.common import now, percentile
+from bench.control_plane import objects
+from bench.control_plane.load import Account, Audience, Broadcast, session
+from bench.control_plane.objects import CUSTOM, PODS, Kind
+from bench.control_plane.planes import Plane, wait_for
+from bench.control_plane.wires import JSON, JSON_1, Call, Wire, WrongAnswer
+from kclient import kubeconfig
+from kcore.env import Env
+
+CLIENTS, LISTERS = 50, 4
+WRITERS = 10
+"""Changes on their way to the watchers. kube-apiserver may drop a watcher that is more than ten behind."""
+STOCK, CREATED, DEPLOYED = NAMESPACES = 'stock', 'created', 'deployed'
+NEW_DEFINITION_S = 6.0
+"""kube-apiserver delays each create by two seconds while its CustomResourceDefinition is new."""
+RBAC = '/apis/rbac.authorization.k8s.io/v1'
+Measured = dict[str, float]
+
+
+@dataclass(frozen=True)
+class Sizes:
+    objects: int = 3_500
+    watchers: int = 500
+    replicas: int = 100
+    idle_s: float = 3.0
+
+
+class Meter:
+    """The cost of the operations whose latencies are put into `times`."""
+
+    def __init__(self, plane: Plane) -> None:
+        self._plane = plane
+        self.times: list[float] = []
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """The CPU time includes what the control plane does after the last answer."""
+        plane = self._plane
+        plane.settle()
+        revision = plane.revision()
+        cpu, own, began = plane.cpu_s(), time.process_time(), now()
+        yield
+        self._seconds, self._own = now() - began, time.process_time() - own
+        plane.settle()
+        self._cpu = plane.cpu_s() - cpu
+        self._writes = plane.revision() - revision
+
+    def figures(self) -> Measured:
+        count, cpu = len(self.times), self._cpu.total()
+        return {
+            'ops_per_s': count / self._seconds,
+            'cpu_us': cpu / count * 1e6,
+            'p99_ms': percentile(sorted(self.times), 0.99) * 1000,
+            'generator_percent': 100 * self._own / (self._own + cpu),
+            'writes': self._writes / count,
+            **{f'{role}_us': self._cpu[role] / count * 1e6 for role in ('api', 'store', 'manager')},
+        }
+
+
+class Work:
+    """Each coroutine measures one row. It raises WrongAnswer."""
+
+    def __init__(self, plane: Plane, sizes: Sizes, seconds: float) -> None:
+        self._plane, self._sizes, self._seconds = plane, sizes, seconds
+        self._numbers = itertools.count()
+        self._stocked: set[Kind] = set()
+        wait_for('the controllers', lambda: plane.has('/api/v1/namespaces/default/serviceaccounts/default'))
+        self.start_s = now() - plane.began
+
+    def idle_mb(self) -> float:
+        time.sleep(self._sizes.idle_s)
+        self._plane.settle()
+        return self._plane.pss_mb()
+
+    def prepare(self) -> None:
+        """Create the definition, the nodes, the namespaces, and the ServiceAccount that sends the load."""
+        plane, at = self._plane, f'{datetime.datetime.now(datetime.UTC):%FT%TZ}'
+        plane.ask('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', objects.definition())
+        self._defined = now()
+        for n in range(objects.NODES):
+            plane.ask('POST', '/api/v1/nodes', objects.node(n, at))
+        for name in NAMESPACES:
+            plane.ask('POST', '/api/v1/namespaces', {'metadata': {'name': name}})
+        self._account = self._authorize()
+        for path in (f'/api/v1/namespaces/{name}/serviceaccounts/default' for name in NAMESPACES):
+            wait_for(path, lambda path=path: plane.has(path))
+        wait_for('the definition', lambda: plane.has(CUSTOM.path(STOCK).decode()))
+        nodes = '/api/v1/nodes'
+        wait_for('untainted nodes', lambda: not any(n['spec'].get('taints') for n in plane.ask('GET', nodes)['items']))
+
+    def _authorize(self) -> Account:
+        plane, named = self._plane, {'metadata': {'name': 'load'}}
+        accounts = '/api/v1/namespaces/default/serviceaccounts'
+        rule = {
+            'apiGroups': ['', 'apps', objects.GROUP],
+            'resources': ['pods', 'deployments', 'databases'],
+            'verbs': ['create', 'get', 'list', 'watch', 'patch'],
+        }
+        binding = {
+            'roleRef': {'apiGroup': 'rbac.authorization.k8s.io', 'kind': 'ClusterRole', 'name': 'load'},
+            'subjects': [{'kind': 'ServiceAccount', 'name': 'load', 'namespace': 'default'}],
+        }
+        plane.ask('POST', accounts, named)
+        plane.ask('POST', f'{RBAC}/clusterroles', named | {'rules': [rule]})
+        plane.ask('POST', f'{RBAC}/clusterrolebindings', named | binding)
+        token = plane.ask('POST', f'{accounts}/load/token', {'spec': {'expirationSeconds': 86_400}})['status']['token']
+        config = kubeconfig.load(plane.kubeconfig, Env.real())
+        return Account(urlsplit(config.servers[0]).port, config.ca_data.decode(), token)
+
+    async def _stock(self, kind: Kind) -> None:
+        """Create the objects that are read and changed. This also warms the servers."""
+        if kind not in self._stocked:
+            self._stocked.add(kind)
+            wire = self._plane.wire if kind is PODS else JSON_1
+            creates = kind.creates(STOCK, iter(range(self._sizes.objects)), wire, self._plane.admin.gates)
+            async with session(self._account, wire) as load:
+                await load.calls(await load.connect(CLIENTS), creates)
+
+    async def _calls(self, wire: Wire, clients: int, calls: Iterator[Call]) -> Measured:
+        meter = Meter(self._plane)
+        async with session(self._account, wire) as load:
+            connections = await load.connect(clients)
+            await load.calls(connections, itertools.islice(calls, clients))
+            with meter.running():
+                meter.times = await load.calls(connections, calls, self._seconds)
+        return meter.figures()
+
+    async def create(self, kind: Kind, wire: Wire, clients: int = CLIENTS) -> Measured:
+        if kind is CUSTOM:
+            time.sleep(max(0, self._defined + NEW_DEFINITION_S - now()))
+        return await self._calls(wire, clients, kind.creates(CREATED, self._numbers, wire, self._plane.admin.gates))
+
+    async def get(self, kind: Kind, wire: Wire) -> Measured:
+        await self._stock(kind)
+        return await self._calls(wire, CLIENTS, kind.gets(STOCK, self._sizes.objects))
+
+    async def patch(self, kind: Kind, wire: Wire) -> Measured:
+        await self._stock(kind)
+        return await self._calls(wire, CLIENTS, kind.patches(STOCK, self._sizes.objects, self._numbers))
+
+    async def list(self, kind: Kind, wire: Wire) -> Measured:
+        """Lists as an informer asks for them, which both sides answer from their caches."""
+        await self._stock(kind)
+        path = kind.path(STOCK) + b'?resourceVersion=0'
+        self._plane.settle()
+        wait_for('a complete list', lambda: self._listed(path, wire).count(b'serial-') == self._sizes.objects)
+        size = len(self._listed(path, wire)) - 100  # the list's own metadata may vary
+        return await self._calls(wire, LISTERS, itertools.repeat(Call(b'GET', path, b'serial-', size_min=size)))
+
+    def _listed(self, path: bytes, wire: Wire) -> bytes:
+        return self._plane.admin.read(path.decode(), wire.media.decode())
+
+    def _from_now(self, kind: Kind, namespace: str) -> bytes:
+        path = kind.path(namespace)
+        version = self._plane.ask('GET', f'{path.decode()}?limit=1')['metadata']['resourceVersion']
+        return b'%b?watch=true&resourceVersion=%b' % (path, version.encode())
+
+    async def watch(self, kind: Kind, wire: Wire) -> Measured:
+        """An operation is one event at one watcher. Its cost includes its share of the patch."""
+        await self._stock(kind)
+        meter = Meter(self._plane)
+        async with session(self._account, wire) as load:
+            broadcast = Broadcast(load, kind.patches(STOCK, self._sizes.objects, self._numbers))
+            await broadcast.open(self._from_now(kind, STOCK), self._sizes.watchers, WRITERS)
+            with meter.running():
+                await broadcast.run(self._seconds)
+        meter.times = broadcast.latencies()
+        return meter.figures()
+
+    async def deploy(self) -> Measured:
+        """An operation is one pod. Its latency lasts from the first Deployment's creation to the pod's binding."""
+        replicas, meter = self._sizes.replicas, Meter(self._plane)
+        path, pods = f'/apis/apps/v1/namespaces/{DEPLOYED}/deployments'.encode(), objects.APPS * replicas
+        bodies = [orjson.dumps(objects.deployment(app, replicas)) for app in range(objects.APPS)]
+        async with session(self._account, self._plane.wire) as load:
+            bound, clients = Audience(load, load.wake), await load.connect(1)
+            await bound.watch(self._from_now(PODS, DEPLOYED) + b'&fieldSelector=spec.nodeName!%3D', 1)
+            with meter.running():
+                began = now()
+                await load.calls(clients, (Call(b'POST', path, b'RollingUpdate', body, JSON) for body in bodies))
+                await load.until(lambda: bound.delivered >= pods)
+        if bound.delivered != pods:
+            raise WrongAnswer(f'{pods} bindings caused {bound.delivered} events')
+        meter.times = [at - began for (at,) in bound.arrivals]
+        return meter.figures()
