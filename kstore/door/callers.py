@@ -39,7 +39,7 @@ class Callers:
         self._used: OrderedDict[bytes, _Use] = OrderedDict()
 
     def of(self, call: Call) -> Caller | None:
-        """The caller; None in a store that has never had a user. Raises Denied for an invalid token."""
+        """The caller; None in a store at level 1. Raises Denied for an invalid token."""
         if self._fsm.level == 1:
             return None
         if self._fsm.auth.enabled and (token := _token(call)):

@@ -78,7 +78,8 @@ class Access:
             raise BadRequest('malformed command')
         if self._fsm.level == 1 or not connection.certificate:
             return command
-        return stamp(certified(self._config, connection.certificate), command)
+        connection.stamp = connection.stamp or stamp(certified(self._config, connection.certificate), b'')
+        return connection.stamp + command
 
     # -- peers ---------------------------------------------------------------------------------------------------
 

@@ -1,8 +1,7 @@
-"""Raises the store's level (see `kstore.wire.LEVEL`) at the first command that needs it, once all members know it.
+"""Raises the store's level (see `kstore.wire.LEVEL`) as soon as all members know it.
 
-Until then every member refuses such a command, as those of 0.2.0 do. The leader holds that refusal back, raises the
-level, and then passes it on: `Outdated` tells the client to send the command again. A store that uses nothing new
-stays at level 1, and pays nothing.
+Until then every member refuses a command that needs it, as those of 0.2.0 do. The leader holds that refusal back, tries
+to raise the level, and then passes it on: `Outdated` tells the client to send the command again.
 
 A member tells its level in its hello. That stays true while it is down, because no earlier program opens its data.
 """
@@ -10,6 +9,7 @@ A member tells its level in its hello. That stays true while it is down, because
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Any
 
 import structlog
@@ -38,6 +38,11 @@ class Levels:
         self._peers = peers
         self._tickets = tickets
 
+    def raise_if_known(self) -> None:
+        """Call this whenever the leader or the membership has changed, or a member was reached."""
+        if self._fsm.level < LEVEL and self._node.is_leader and not self._behind():
+            self._raise(lambda raised: None)
+
     def outdated(self, ticket: Ticket, refusal: bytes, looks: int = LOOKS) -> None:
         """Answer a write with its `refusal` once the level is raised, or say why it cannot be."""
         if self._fsm.level == LEVEL:
@@ -46,23 +51,32 @@ class Levels:
         if not self._node.is_leader:
             self._tickets.retry(ticket, uncertain=False)
             return
-        members = sorted({*confchange.members(self._node.status().conf), *self._fsm.added_members()})
-        levels = {m: self._peers.levels.get(m, 0) for m in members if m != self._node.config.id}
-        behind = [m for m, level in levels.items() if level < LEVEL]
+        behind = self._behind()
         if not behind:
-            self._raise(ticket, refusal, members)
-        elif looks and not any(levels[m] for m in behind):
+            self._raise(
+                lambda raised: (
+                    self._tickets.finish(ticket, refusal) if raised else self._tickets.retry(ticket, uncertain=False)
+                )
+            )
+        elif looks and not any(behind.values()):
             asyncio.get_running_loop().call_later(2 * REDIAL_S_MAX / LOOKS, self.outdated, ticket, refusal, looks - 1)
         else:
-            why = ', '.join(f'member {m} {"is older" if levels[m] else "has not answered"}' for m in behind)
+            why = ', '.join(f'member {m} {"is older" if level else "has not answered"}' for m, level in behind.items())
             self._tickets.fail(ticket, Refused(f'this request needs a release after 0.2.0 on every member, but {why}'))
 
-    def _raise(self, ticket: Ticket, refusal: bytes, members: list[int]) -> None:
-        def done(result: Any) -> None:
-            if isinstance(result, bytes) and result[0] == OK:
-                log.info('level was raised, members of 0.2.0 can no longer join', to=LEVEL)
-                self._tickets.finish(ticket, refusal)
-            else:
-                self._tickets.retry(ticket, uncertain=False)
+    def _members(self) -> list[int]:
+        return sorted({*confchange.members(self._node.status().conf), *self._fsm.added_members()})
 
-        self._node.propose(Command(Action.UPGRADE, [members]).encode(), done)
+    def _behind(self) -> dict[int, int]:
+        """The members that have not shown the newest level, each with its own; 0 for one that has not answered."""
+        levels = {m: self._peers.levels.get(m, 0) for m in self._members() if m != self._node.config.id}
+        return {m: level for m, level in levels.items() if level < LEVEL}
+
+    def _raise(self, then: Callable[[bool], None]) -> None:
+        def done(result: Any) -> None:
+            raised = isinstance(result, bytes) and result[0] == OK
+            if raised:
+                log.info('level was raised, members of 0.2.0 can no longer join', to=LEVEL)
+            then(raised)
+
+        self._node.propose(Command(Action.UPGRADE, [self._members()]).encode(), done)

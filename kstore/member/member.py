@@ -99,7 +99,7 @@ class Member:
             Op.ALARMS: self.alarms.serve,
             Op.ADMIN: Admin(node, tickets, barrier, lambda: self.members).serve,
         }
-        levels = Levels(node, self.fsm, self.peers, tickets)
+        levels = self._levels = Levels(node, self.fsm, self.peers, tickets)
         leader = Leader(
             node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, levels=levels, services=services
         )
@@ -126,9 +126,9 @@ class Member:
         """Subscribe to the events of the parts."""
         self.fsm.on_changes = self._changed
         self.fsm.on_restore = self._restored
-        self.fsm.on_member = self._members_changed
+        self.fsm.on_member = self._address_changed
         self.fsm.auth.on_enabled = lambda: self.access.check_peers(self.connections)
-        self.peers.on_up = self.node.peer_found
+        self.peers.on_up = self._peer_up
         self.peers.on_down = self._peer_down
         self.node.patient = lambda: not self.hub.watches
         self.node.on_leader_change(self._leader_changed)
@@ -308,7 +308,16 @@ class Member:
             self._elections.append({'term': term, 'leader': leader, 'time': self._clock.wall().isoformat()})
         self.leader_changes += leader != 0
         self.leases.leadership(leader, term, self.config.id)
+        self._levels.raise_if_known()
         self.router.sweep()
+
+    def _address_changed(self) -> None:
+        self._members_changed()
+        self._levels.raise_if_known()
+
+    def _peer_up(self) -> None:
+        self.node.peer_found()
+        self._levels.raise_if_known()
 
     def _peer_down(self, peer: int) -> None:
         self.router.peer_lost(peer)

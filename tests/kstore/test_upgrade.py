@@ -172,6 +172,7 @@ async def test_new_commands_wait_until_every_member_knows_them_and_then_the_earl
         await store.start(3, join=True)
         members = [await store.one(i) for i in store.addresses]
         assert [await one.revision() for one in members] == [1, 1, 1]
+        await until(client.status, lambda status: status['level'] == 2)
         await client.put(long, b'1')
         await client.txn([], nested)
         assert [(await one.range(b'/', b'0')).count for one in members] == [2, 2, 2]

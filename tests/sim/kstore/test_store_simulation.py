@@ -112,3 +112,17 @@ def test_a_watch_does_not_wait_for_ever_at_a_leader_that_was_cut_off_from_the_ot
                 assert watcher.endpoint != (leader.host.name, PORT)
 
     world.world.run(main())
+
+
+@pytest.mark.parametrize('members', [1, 3])
+def test_a_store_raises_its_level_as_soon_as_its_last_member_has_started(members: int) -> None:
+    world = StoreWorld(2, members=members, faults=())
+
+    async def main() -> None:
+        for machine in world.machines:
+            assert all(m.member.fsm.level == 1 for m in world.machines if m.member is not None)
+            world.start(machine)
+            await asyncio.sleep(5.0)
+        assert [m.member.fsm.level for m in world.machines if m.member is not None] == [2] * members
+
+    world.world.run(main())
