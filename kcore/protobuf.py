@@ -43,24 +43,27 @@ def fields(data: bytes) -> list[tuple[int, int, Any]]:
             at += 2 + size  # the usual field: its tag and its length have one byte each
             found.append((tag >> 3, BYTES, data[at - size : at]))
             continue
-        tag, at = read_varint(data, at)
-        wire = tag & 7
-        if wire == VARINT:
-            value: Any
-            value, at = read_varint(data, at)
-        else:
-            if wire == BYTES:
-                size, at = read_varint(data, at)
-            elif wire in {FIXED64, FIXED32}:
-                size = 8 if wire == FIXED64 else 4
-            else:
-                raise ProtobufError(f'wire type {wire} is not understood')
-            value = data[at : at + size]
-            if len(value) != size:
-                raise ProtobufError('unexpected EOF')
-            at += size
-        found.append((tag >> 3, wire, value))
+        tag, value, at = read_field(data, at)
+        found.append((tag >> 3, tag & 7, value))
     return found
+
+
+def read_field(data: bytes, at: int) -> tuple[int, Any, int]:
+    """The tag and the value of the field at `at`, and where the next field begins."""
+    tag, at = read_varint(data, at)
+    wire = tag & 7
+    if wire == VARINT:
+        number, at = read_varint(data, at)
+        return tag, number, at
+    if wire == BYTES:
+        size, at = read_varint(data, at)
+    elif wire in {FIXED64, FIXED32}:
+        size = 8 if wire == FIXED64 else 4
+    else:
+        raise ProtobufError(f'wire type {wire} is not understood')
+    if at + size > len(data):
+        raise ProtobufError('unexpected EOF')
+    return tag, data[at : at + size], at + size
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:

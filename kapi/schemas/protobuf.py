@@ -12,14 +12,15 @@ from __future__ import annotations
 import base64
 import struct
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from functools import cache, lru_cache
+from typing import Any, NamedTuple
 
 import orjson
 
-from kapi.schemas.builtin import JSON_SCHEMA, Definitions, definitions
+from kapi.schemas.builtin import JSON_SCHEMA, Definitions, Message, definitions
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.times import format_micro, format_time
-from kcore.protobuf import BYTES, VARINT, ProtobufError, by_number, fields, read_varint
+from kcore.protobuf import BYTES, FIXED64, VARINT, ProtobufError, by_number, fields, read_field, read_varint
 
 MAGIC = b'k8s\x00'
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -61,36 +62,98 @@ def _message_name(known: Definitions, api_version: str, kind: str) -> str:
     return known.kinds.get('/v1/DeleteOptions' if kind == 'DeleteOptions' else f'{group}/{version}/{kind}', '')
 
 
-def _message(known: Definitions, name: str, data: bytes, out: dict[str, Any] | None = None) -> dict[str, Any]:
-    """Decode a message into `out`. A message that occurs again is merged into the earlier one."""
-    out = {} if out is None else out
-    entries = known.messages[name]
-    for number, wire, raw in fields(data):
-        entry = entries.get(number)
-        if entry is None:
-            continue
-        json_name, shape, flags = entry
+def wire_of(shape: str) -> int:
+    """The wire type of a value of this shape."""
+    return {'v': VARINT, 'b': VARINT, 'd': FIXED64}.get(shape, BYTES)
+
+
+class _Plan(NamedTuple):
+    """A message's fields by number, and its usual ones by tag."""
+
+    entries: Message
+    zeros: set[int]
+    """The fields whose zero means "absent"."""
+    texts: dict[int, str]
+    """The JSON name of each plain string."""
+    structs: dict[int, tuple[str, str, bool]]
+    """The JSON name and the type of each message, and whether it is repeated."""
+
+
+@cache
+def _plan(known: Definitions, name: str) -> _Plan:
+    plan = _Plan(known.messages[name], set(), {}, {})
+    for number, (key, shape, flags) in plan.entries.items():
+        tag = number << 3 | wire_of(shape)
+        if shape in {'s', 'v', 'b', 'T', 'M'} and not flags:
+            plan.zeros.add(tag)
         if shape == 's' and not flags:
-            if raw != b'':
-                out[json_name] = _text(raw)
-        elif 'm' in flags:
-            key, value = _map_entry(known, shape, _as_bytes(raw))
-            out.setdefault(json_name, {})[key] = value
-        elif 'r' in flags:
-            out.setdefault(json_name, []).extend(_repeated(known, shape, wire, raw))
-        elif shape[0] == '@':
-            _message(known, shape[1:], _as_bytes(raw), out.setdefault(json_name, {}) if json_name else out)
-        elif (value := _value(known, shape, wire, raw)) is not None and (flags or value not in (0, '', False)):
-            out[json_name] = value
+            plan.texts[tag] = key
+        elif shape[0] == '@' and 'm' not in flags:
+            plan.structs[tag] = key, shape[1:], 'r' in flags
+    return plan
+
+
+def _message(known: Definitions, name: str, data: bytes, out: dict[str, Any] | None = None) -> dict[str, Any]:
+    """Decode a message into `out`. A message that occurs again is merged into the earlier one.
+
+    Most fields are zeros and short strings. Reading these without a call saves a third of the time for a pod.
+    """
+    out = {} if out is None else out
+    entries, zeros, texts, structs = _plan(known, name)
+    at, last = 0, len(data) - 1
+    raw: Any
+    try:
+        while at <= last:
+            tag, start = data[at], at + 1
+            if tag > 0x7F and start <= last:
+                tag, start = tag & 0x7F | data[start] << 7, start + 1
+            size = data[start] if start <= last and tag < 0x4000 else 0x80
+            if not size and tag in zeros:
+                at = start + 1
+                continue
+            if size < 0x80 and tag & 7 == BYTES and start + size <= last:
+                at = start + 1 + size
+                raw = data[start + 1 : at]
+                if tag in texts:
+                    out[texts[tag]] = raw.decode('utf-8', 'replace')
+                    continue
+            else:
+                tag, raw, at = read_field(data, at)
+            if tag in structs:
+                key, inner, is_repeated = structs[tag]
+                if is_repeated:
+                    out.setdefault(key, []).append(_message(known, inner, raw))
+                else:
+                    _message(known, inner, raw, out.setdefault(key, {}) if key else out)
+            elif entry := entries.get(tag >> 3):
+                _store(known, entry, tag & 7, raw, out)
+    except ProtobufError:
+        fields(data)  # if the message is cut off, that is the cause
+        raise
     return out
 
 
+def _store(known: Definitions, entry: tuple[str, str, str], wire: int, raw: Any, out: dict[str, Any]) -> None:
+    json_name, shape, flags = entry
+    if 'm' in flags:
+        key, value = _map_entry(known, shape, _as_bytes(raw))
+        out.setdefault(json_name, {})[key] = value
+    elif 'r' in flags:
+        out.setdefault(json_name, []).extend(_repeated(known, shape, wire, raw))
+    elif shape[0] == '@':
+        _message(known, shape[1:], _as_bytes(raw), out.setdefault(json_name, {}) if json_name else out)
+    elif (value := _value(known, shape, wire, raw)) is not None and (flags or value not in (0, '', False)):
+        out[json_name] = value
+
+
 def _map_entry(known: Definitions, shape: str, data: bytes) -> tuple[str, Any]:
-    parts = {number: (wire, value) for number, wire, value in fields(data)}
-    key = _text(parts[1][1]) if 1 in parts else ''
-    if 2 in parts:
-        return key, _value(known, shape, *parts[2])
-    return key, _value(known, shape, VARINT, 0) if shape in {'v', 'b'} else _value(known, shape, BYTES, b'')
+    key, wire, raw = b'', *((VARINT, 0) if shape in {'v', 'b'} else (BYTES, b''))
+    for field in fields(data):
+        if field[0] == 1:
+            key = field[2]
+        elif field[0] == 2:
+            _, wire, raw = field
+    return _text(key), _text(raw) if shape == 's' else _value(known, shape, wire, raw)
 
 
 def _repeated(known: Definitions, shape: str, wire: int, raw: Any) -> list[Any]:
@@ -143,13 +206,7 @@ def _special(shape: str, data: bytes) -> Any:
         case 'T' | 'M':
             if not parts:
                 return None
-            seconds = parts.get(1, 0)
-            seconds = seconds - (1 << 64) if seconds >> 63 else seconds
-            try:
-                moment = _EPOCH + timedelta(seconds=seconds, microseconds=parts.get(2, 0) // 1000)
-            except OverflowError:
-                raise ProtobufError('a time is out of range') from None
-            return format_time(moment) if shape == 'T' else format_micro(moment)
+            return _time(shape, parts.get(1, 0), parts.get(2, 0))
         case 'Q':
             return _text(parts.get(1, b'0'))
         case 'I':
@@ -165,6 +222,16 @@ def _special(shape: str, data: bytes) -> Any:
         raise ProtobufError(f'raw JSON inside the body is broken: {error}') from None
 
 
+@lru_cache(256)
+def _time(shape: str, seconds: int, nanos: int) -> str:
+    seconds = seconds - (1 << 64) if seconds >> 63 else seconds
+    try:
+        moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
+    except OverflowError:
+        raise ProtobufError('a time is out of range') from None
+    return format_time(moment) if shape == 'T' else format_micro(moment)
+
+
 def _as_bytes(raw: Any) -> bytes:
     if not isinstance(raw, bytes):
         raise ProtobufError('a message is not encoded as one')
@@ -172,4 +239,4 @@ def _as_bytes(raw: Any) -> bytes:
 
 
 def _text(raw: Any) -> str:
-    return _as_bytes(raw).decode(errors='replace')
+    return _as_bytes(raw).decode('utf-8', 'replace')

@@ -1,35 +1,38 @@
 """Protobuf out: the bytes that Go writes for an object. The reverse of `kapi.schemas.protobuf`.
 
 Go writes fields by ascending number and maps by sorted key. It leaves out nil pointers and nil bytes, and writes all
-other fields, also when they are zero. Each message is compiled once into a list of writers.
+other fields, also when they are zero. An object has few of its message's fields, so the encoder starts from the bytes
+of an empty object and visits only the fields that are there.
 """
 
 from __future__ import annotations
 
 import base64
-import re
 import struct
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from functools import cache, lru_cache
+from functools import cache, cached_property, lru_cache
 from typing import Any
 
 import orjson
 
 from kapi.schemas.builtin import JSON_SCHEMA, Definitions, definitions
-from kapi.schemas.protobuf import MAGIC
+from kapi.schemas.protobuf import MAGIC, wire_of
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
-from kcore.protobuf import BYTES, FIXED64, VARINT, varint
+from kcore.protobuf import BYTES, varint
 
 Writer = Callable[[Any], bytes]
+"""Encodes a value, without its tag and its length."""
 META = 'io.k8s.apimachinery.pkg.apis.meta.v1.'
 ENVELOPE_END = b'\x1a\x00\x22\x00'
 """An empty content encoding and content type."""
+HEADS_KEPT = 256
+"""The heads of shorter values are remembered."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
-_ESCAPED = re.compile(rb'[<>&]|\xe2\x80[\xa8\xa9]')
+_ESCAPES = [(character.encode(), b'\\u%04x' % ord(character)) for character in '<>&\u2028\u2029']
 _ZEROS: dict[str, Any] = {'s': '', 'v': 0, 'b': False, 'd': 0.0, 'Q': '0', 'I': 0, 'D': '0s', 'y': '', 'L': ()}
 
 
@@ -45,7 +48,7 @@ def encode(obj: Obj, gates: Gates = DEFAULT) -> bytes:
 def message(obj: Obj, gates: Gates = DEFAULT) -> bytes:
     """Encode an object without the envelope."""
     known = definitions(gates)
-    return _message(known, _name(known, obj['apiVersion'], obj['kind']), obj)
+    return _struct(known, _name(known, obj['apiVersion'], obj['kind'])).write(obj)
 
 
 def enveloped(api_version: str, kind: str, raw: bytes) -> bytes:
@@ -57,18 +60,18 @@ def envelope_start(api_version: str, kind: str, size: int) -> bytes:
 
 
 def list_meta(meta: Obj, gates: Gates) -> bytes:
-    return _message(definitions(gates), META + 'ListMeta', meta)
+    return _struct(definitions(gates), META + 'ListMeta').write(meta)
 
 
 def field_start(number: int, size: int) -> bytes:
-    """What precedes the bytes of a field with a number below 16."""
-    return bytes((number << 3 | BYTES,)) + varint(size)
+    """What precedes the bytes of a string or a message."""
+    return _heads(number)[size]
 
 
 def watch_frame(kind: str, body: bytes) -> bytes:
     """One length-prefixed event of a protobuf watch. `body` includes its envelope."""
     inner = field_start(1, len(body))
-    head = b''.join((b'\x0a', _text(kind), field_start(2, len(inner) + len(body)), inner))
+    head = b''.join((_field(1, kind.encode()), field_start(2, len(inner) + len(body)), inner))
     return b''.join(((len(head) + len(body)).to_bytes(4), head, body))
 
 
@@ -80,85 +83,129 @@ def _name(known: Definitions, api_version: str, kind: str) -> str:
 
 @lru_cache(256)
 def _type_meta(api_version: str, kind: str) -> bytes:
-    return MAGIC + b'\x0a' + _sized(b'\x0a' + _text(api_version) + b'\x12' + _text(kind))
+    return MAGIC + _field(1, _field(1, api_version.encode()) + _field(2, kind.encode()))
 
 
-def _message(known: Definitions, name: str, obj: Obj) -> bytes:
-    out, get = [], obj.get
-    for key, tag, write, absent in _plan(known, name):
-        value = get(key) if key else obj
-        if value is not None:
-            out.append(tag + write(value))
-        elif absent:
-            out.append(absent)
-    return b''.join(out)
+class _Heads(dict[int, bytes]):
+    """What precedes a field's value, by the value's size: the tag, and for a string or a message also the size."""
+
+    def __init__(self, tag: bytes, *, is_sized: bool) -> None:
+        self._tag, self._is_sized = tag, is_sized
+
+    def __missing__(self, size: int) -> bytes:
+        head = self._tag + varint(size) if self._is_sized else self._tag
+        if size < HEADS_KEPT:
+            self[size] = head
+        return head
+
+
+_NO_HEADS = _Heads(b'', is_sized=False)
+"""For lists and maps, whose writers give each element its head."""
 
 
 @cache
-def _plan(known: Definitions, name: str) -> list[tuple[str, bytes, Writer, bytes]]:
-    """(JSON name or empty if inlined, tag, writer of the rest, bytes of an absent value) of each field."""
-    plan = []
-    for number, (key, shape, flags) in sorted(known.messages[name].items()):
-        tag = _tag(number, shape)
-        if 'm' in flags:
-            plan.append((key, b'', _map(known, varint(number << 3 | BYTES), shape), b''))
-        elif 'r' in flags:
-            plan.append((key, b'', _repeated(known, tag, shape), b''))
-        else:
-            plan.append(
-                (key, tag, _writer(known, shape), b'' if 'p' in flags or shape == 'y' else tag + _zero(known, shape))
-            )
-    return plan
+def _heads(number: int, wire: int = BYTES) -> _Heads:
+    return _Heads(varint(number << 3 | wire), is_sized=wire == BYTES)
 
 
-def _tag(number: int, shape: str) -> bytes:
-    return varint(number << 3 | {'v': VARINT, 'b': VARINT, 'd': FIXED64}.get(shape, BYTES))
+_Slot = tuple[int, _Heads, Writer]
+"""A field's position in its message, and how it is written."""
+
+
+class _Struct:
+    """The encoder of one message. It is compiled at its first use, because messages refer to each other."""
+
+    def __init__(self, known: Definitions, name: str) -> None:
+        self._known, self._name = known, name
+
+    @cached_property
+    def _plan(self) -> tuple[list[bytes], dict[str, _Slot], list[_Slot]]:
+        """The bytes of each field when it is absent, the fields by their JSON names, and the inlined fields."""
+        known, absent, named, inlined = self._known, [], {}, []
+        for at, (number, (key, shape, flags)) in enumerate(sorted(known.messages[self._name].items())):
+            heads, write, zero = _heads(number, wire_of(shape)), _writer(known, shape), b''
+            if 'm' in flags:
+                heads, write = _NO_HEADS, _map(known, number, shape)
+            elif 'r' in flags:
+                heads, write = _NO_HEADS, _repeated(known, number, shape)
+            elif 'p' not in flags and shape != 'y':
+                zero = _zero(known, shape)
+                zero = heads[len(zero)] + zero
+            absent.append(zero)
+            if key:
+                named[key] = at, heads, write
+            else:
+                inlined.append((at, heads, write))
+        return absent, named, inlined
+
+    def write(self, obj: Obj) -> bytes:
+        absent, named, inlined = self._plan
+        out = absent.copy()
+        for key, value in obj.items():
+            if value is not None and key in named:
+                at, heads, write = named[key]
+                data = write(value)
+                out[at] = heads[len(data)] + data
+        for at, heads, write in inlined:
+            data = write(obj)
+            out[at] = heads[len(data)] + data
+        return b''.join(out)
+
+
+_struct = cache(_Struct)
+
+
+def _writer(known: Definitions, shape: str) -> Writer:
+    match shape:
+        case 'A':
+            return _schema_or(known, 1, _repeated(known, 2, '@' + JSON_SCHEMA))
+        case 'B':
+            return _schema_or(known, 2, lambda allows: b'\x08' + _integer(allows), before=b'\x08\x01')
+        case 'S':
+            return _schema_or(known, 1, lambda names: _texts(2, names))
+    return _WRITERS.get(shape) or _struct(known, shape[1:]).write
 
 
 def _zero(known: Definitions, shape: str) -> bytes:
     if shape[0] == '@':
         return _writer(known, shape)({})
-    return _writer(known, shape)(_ZEROS[shape]) if shape in _ZEROS else b'\0'
+    return _WRITERS[shape](_ZEROS[shape]) if shape in _ZEROS else b''
 
 
-def _repeated(known: Definitions, tag: bytes, shape: str) -> Writer:
+def _repeated(known: Definitions, number: int, shape: str) -> Writer:
+    heads, write = _heads(number, wire_of(shape)), _writer(known, shape)
+
+    def write_all(items: list[Any]) -> bytes:
+        out: list[bytes] = []
+        for item in items:
+            data = _zero(known, shape) if item is None else write(item)
+            out += heads[len(data)], data
+        return b''.join(out)
+
+    return write_all
+
+
+def _map(known: Definitions, number: int, shape: str) -> Writer:
+    heads, key_heads, value_heads = _heads(number), _heads(1), _heads(2, wire_of(shape))
     write = _writer(known, shape)
-    return lambda items: b''.join([tag + (_zero(known, shape) if item is None else write(item)) for item in items])
+
+    def write_all(entries: dict[str, Any]) -> bytes:
+        out: list[bytes] = []
+        for key, value in sorted(entries.items()):
+            name, data = key.encode(), _zero(known, shape) if value is None else write(value)
+            start = key_heads[len(name)] + name + value_heads[len(data)]
+            out += heads[len(start) + len(data)], start, data
+        return b''.join(out)
+
+    return write_all
 
 
-def _map(known: Definitions, tag: bytes, shape: str) -> Writer:
-    write, inner = _writer(known, shape), _tag(2, shape)
-    return lambda entries: b''.join([
-        tag + _sized(b''.join((b'\x0a', _text(key), inner, _zero(known, shape) if value is None else write(value))))
-        for key, value in sorted(entries.items())
-    ])  # fmt: skip
+def _field(number: int, data: bytes) -> bytes:
+    return _heads(number)[len(data)] + data
 
 
-def _writer(known: Definitions, shape: str) -> Writer:
-    """The function that encodes a value of this shape, without its tag."""
-    if shape in _WRITERS:
-        return _WRITERS[shape]
-    match shape:
-        case 'A':
-            return _schema_or(known, _repeated(known, b'\x12', '@' + JSON_SCHEMA), b'\x0a')
-        case 'B':
-            return _schema_or(known, lambda allows: b'\x08' + _integer(allows), b'\x08\x01\x12')
-        case 'S':
-            return _schema_or(known, lambda names: _texts(b'\x12', names), b'\x0a')
-    name = shape[1:]
-    return lambda obj: _sized(_message(known, name, obj))
-
-
-def _sized(data: bytes) -> bytes:
-    return (len(data).to_bytes() if len(data) < 0x80 else varint(len(data))) + data
-
-
-def _text(text: str) -> bytes:
-    return _sized(text.encode())
-
-
-def _texts(tag: bytes, texts: list[str]) -> bytes:
-    return b''.join([tag + _text(text or '') for text in texts])
+def _texts(number: int, texts: list[str]) -> bytes:
+    return b''.join([_field(number, (text or '').encode()) for text in texts])
 
 
 def _integer(value: int) -> bytes:
@@ -167,39 +214,40 @@ def _integer(value: int) -> bytes:
 
 def _time(text: str, *, micro: bool = False) -> bytes:
     seconds, micros = divmod((parse_time(text) - _EPOCH) // _MICROSECOND, 1_000_000)
-    return _sized(b'\x08' + _integer(seconds) + b'\x10' + varint(micros * 1000 if micro else 0))
+    return b'\x08' + _integer(seconds) + b'\x10' + varint(micros * 1000 if micro else 0)
 
 
 def _int_or_string(value: int | str) -> bytes:
     if isinstance(value, str):
-        return _sized(b'\x08\x01\x10\x00\x1a' + _text(value))
-    return _sized(b'\x08\x00\x10' + _integer(value) + b'\x1a\x00')
+        return b'\x08\x01\x10\x00' + _field(3, value.encode())
+    return b'\x08\x00\x10' + _integer(value) + b'\x1a\x00'
 
 
 def _raw(value: Any) -> bytes:
     """Encode raw JSON with Go's escapes, because kubectl compares the bytes of a ControllerRevision with its own."""
-    text = _ESCAPED.sub(lambda found: b'\\u%04x' % ord(found[0].decode()), orjson.dumps(value))
-    return _sized(b'\x0a' + _sized(text))
+    text = orjson.dumps(value)
+    for character, escape in _ESCAPES:
+        text = text.replace(character, escape)
+    return _field(1, text)
 
 
-def _schema_or(known: Definitions, other: Writer, tag: bytes) -> Writer:
-    """A writer for a field that holds a schema, which it writes after `tag`, or a value that `other` writes."""
-    return lambda value: _sized(
-        tag + _sized(_message(known, JSON_SCHEMA, value)) if isinstance(value, dict) else other(value)
-    )
+def _schema_or(known: Definitions, number: int, other: Writer, before: bytes = b'') -> Writer:
+    """A writer for a value that is a schema, which becomes the field `number`, or something that `other` writes."""
+    write = _struct(known, JSON_SCHEMA).write
+    return lambda value: before + _field(number, write(value)) if isinstance(value, dict) else other(value)
 
 
 _WRITERS: dict[str, Writer] = {
-    's': _text,
+    's': str.encode,
     'v': _integer,
     'b': lambda value: b'\1' if value else b'\0',
     'd': struct.Struct('<d').pack,
-    'y': lambda text: _sized(base64.b64decode(text)),
+    'y': base64.b64decode,
     'T': lru_cache(256)(_time),
     'M': lambda text: _time(text, micro=True),
-    'D': lambda text: _sized(b'\x08' + _integer(parse_duration(text) // _MICROSECOND * 1000)),
-    'Q': lambda value: _sized(b'\x0a' + _text(str(value))),
+    'D': lambda text: b'\x08' + _integer(parse_duration(text) // _MICROSECOND * 1000),
+    'Q': lambda value: _field(1, str(value).encode()),
     'I': _int_or_string,
     'R': _raw,
-    'L': lambda texts: _sized(_texts(b'\x0a', texts)),
+    'L': lambda texts: _texts(1, texts),
 }
