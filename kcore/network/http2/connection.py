@@ -5,14 +5,12 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections import OrderedDict
-from typing import cast
-
-import hpack
 
 from kcore.network.http2 import fields, frames
+from kcore.network.http2.compression import Decoder
 from kcore.network.http2.fields import Fields
 from kcore.network.http2.frames import END_STREAM, HEAD, ID_MASK, Code, StreamViolation, Violation, frame
-from kcore.network.http2.streams import Limits, Output, Stream
+from kcore.network.http2.streams import FLUSH_BYTES, Limits, Output, Stream
 
 HEAD_BYTES_MAX = 128 * 1024
 """The size limit of a block of headers, before and after decompression."""
@@ -39,7 +37,7 @@ class Connection(asyncio.Protocol, ABC):
         self._loop = self._output.loop
         self.head_since: float | None = self._loop.time()
         """Since when the first request, or the rest of a request's headers, is awaited."""
-        self._decoder = hpack.Decoder(HEAD_BYTES_MAX)
+        self._decoder = Decoder(HEAD_BYTES_MAX)
         self._decoded: dict[bytes, Fields] = {}
         """Blocks that were decoded since the decoder's table last changed. Most gRPC calls repeat one."""
         self._input = b''
@@ -206,18 +204,11 @@ class Connection(asyncio.Protocol, ABC):
     def _decode(self, block: bytes) -> Fields:
         if fields.RESIZES_THRICE(block):
             raise Violation('the table is resized too often', Code.ENHANCE_YOUR_CALM)
-        table = self._decoder.header_table
-        entries = table.dynamic_entries
-        size, count, newest = table.maxsize, len(entries), entries[0] if entries else None
-        try:
-            found = cast(Fields, tuple(self._decoder.decode(block, raw=True)))
-        except hpack.OversizedHeaderListError:
-            raise Violation('the headers are too large', Code.ENHANCE_YOUR_CALM) from None
-        except hpack.HPACKError:
-            raise Violation('the headers cannot be decoded', Code.COMPRESSION_ERROR) from None
+        changes = self._decoder.changes
+        found = self._decoder.decode(block)
         if cost := (len(block) >> 12) + (len(found) >> 6):  # decoding is slow, and must not be all that we do
             self._output.charge(16 * cost)
-        is_same = (size, count) == (table.maxsize, len(entries)) and not (entries and entries[0] is not newest)
+        is_same = changes == self._decoder.changes
         if not is_same or len(self._decoded) >= BLOCKS_MAX:
             self._decoded.clear()
         if is_same and not cost and len(block) <= BLOCK_BYTES_MAX:
@@ -250,6 +241,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def _on_settings(self, values: dict[int, int]) -> None:
         output, self._has_settings = self._output, True
+        output.frame_bytes_max = min(values.get(frames.MAX_FRAME_SIZE, output.frame_bytes_max), FLUSH_BYTES)
         if change := values.get(frames.INITIAL_WINDOW_SIZE, output.first_window) - output.first_window:
             output.first_window += change
             try:

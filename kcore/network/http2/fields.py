@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
+from functools import lru_cache
 from typing import NamedTuple
 
 from hpack.hpack import encode_integer
@@ -33,21 +34,26 @@ class Head(NamedTuple):
     length: int | None
 
 
-def request_head(fields: Iterable[Field]) -> Head:
-    """Check and parse a request's headers. CONNECT is not served, so a path is required. Raises StreamViolation."""
+def request_head(fields: Iterable[Field], checked: Container[Field] = ()) -> Head:
+    """Check and parse a request's headers. CONNECT is not served, so a path is required. Raises StreamViolation.
+
+    `checked` are headers that are known to be valid.
+    """
     pseudo: dict[bytes, bytes] = {}
     headers: list[Field] = []
     length = None
-    for name, value in fields:
+    for field in fields:
+        name, value = field
         if name in _PSEUDO and not headers and name not in pseudo and not _CONTROL(value):
             pseudo[name] = value
             continue
-        check_field(name, value)
+        if field not in checked:
+            check_field(name, value)
         if name == b'content-length':
             if length is not None or not value.isdigit() or len(value) > 18:
                 raise StreamViolation('the Content-Length is invalid')
             length = int(value)
-        headers.append((name, value))
+        headers.append(field)
     method, path = pseudo.get(b':method', b''), pseudo.get(b':path', b'')
     if not (_METHOD(method) and _PATH(path) and pseudo.get(b':scheme')):
         raise StreamViolation('the method, the scheme or the path is invalid')
@@ -65,8 +71,12 @@ def encode(fields: Iterable[Field]) -> bytes:
 
     Compression would cost more CPU than the rest of a response, to save 200 bytes.
     """
-    return b''.join([b'\0%b%b%b%b' % (_size(name), name, _size(value), value) for name, value in fields])
+    out: list[bytes] = []
+    for name, value in fields:
+        out += b'\0', _size(len(name)), name, _size(len(value)), value
+    return b''.join(out)
 
 
-def _size(text: bytes) -> bytes:
-    return len(text).to_bytes() if len(text) < 127 else bytes(encode_integer(len(text), 7))
+@lru_cache(256)
+def _size(size: int) -> bytes:
+    return bytes(encode_integer(size, 7))

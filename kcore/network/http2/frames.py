@@ -10,7 +10,7 @@ DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDO
 END_STREAM, ACK, END_HEADERS, PADDED, HAS_PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
 ENABLE_PUSH, MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = range(2, 7)
 FRAME_BYTES_MAX = 16_384
-"""The largest frame payload, in both directions. Every peer accepts this size."""
+"""The largest frame payload that we accept. Every peer accepts this size too."""
 FIRST_WINDOW, WINDOW_MAX = 65_535, 2**31 - 1
 ID_MASK = 2**31 - 1
 SETTINGS_MAX = 100

@@ -64,7 +64,7 @@ class ServerConnection(Connection):
         if self._is_ending or len(self.streams) >= self._output.limits.streams:
             raise StreamViolation('there is no room', Code.REFUSED_STREAM)
         if self._last is None or self._last[0] is not found:
-            self._last = found, fields.request_head(found)
+            self._last = found, fields.request_head(found, set(self._last[1].headers) if self._last else ())
         head = self._last[1]
         if is_whole and head.length:
             raise StreamViolation('the body is shorter than its Content-Length')

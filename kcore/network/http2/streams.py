@@ -54,6 +54,8 @@ class Output:
         self.loop = asyncio.get_running_loop()
         self.limits, self.on_closed = limits, on_closed
         self.window = self.first_window = frames.FIRST_WINDOW
+        self.frame_bytes_max = FRAME_BYTES_MAX
+        """The size of our DATA frames: what the peer accepts, up to FLUSH_BYTES."""
         self.ready: OrderedDict[Stream, None] = OrderedDict()
         self.is_full = False
         self.backlog = 0
@@ -136,7 +138,8 @@ class Stream:
         if not size or self.is_closed:
             return
         output.credit += 2
-        if self.unsent or output.is_full or size > self._window or size > output.window or size > FRAME_BYTES_MAX:
+        is_large = size > self._window or size > output.window or size > output.frame_bytes_max
+        if is_large or self.unsent or output.is_full:
             self._chunks.append(data)
             self.unsent += size
             output.ready[self] = None
@@ -208,7 +211,7 @@ class Stream:
 
     def send_frame(self) -> None:
         output, chunk = self._output, self._chunks[0]
-        size = min(len(chunk), self._window, output.window, FRAME_BYTES_MAX)
+        size = min(len(chunk), self._window, output.window, output.frame_bytes_max)
         if size <= 0:
             return  # `widen` brings it back
         if size < len(chunk):

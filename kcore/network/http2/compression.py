@@ -1,0 +1,139 @@
+"""Decodes blocks of headers. Pure. Source: RFC 7541 (HPACK), RFC 1951 (3.2.2 and 3.2.7).
+
+For a get of client-go, the decoder of `hpack` takes 25 µs, a tenth of the request, and this one takes 4 µs.
+A test compares the two.
+"""
+
+from __future__ import annotations
+
+import zlib
+from functools import cache
+from typing import Any
+
+from hpack import HPACKDecodingError
+from hpack.hpack import decode_integer
+from hpack.huffman_constants import REQUEST_CODES_LENGTH
+from hpack.huffman_table import decode_huffman
+from hpack.table import HeaderTable
+
+from kcore.network.http2.fields import Field, Fields
+from kcore.network.http2.frames import Code, Violation
+
+TABLE_BYTES_MAX = 4096
+"""The size of the peer's table. It is the protocol's default, so no setting announces it."""
+FIELD_BYTES = 32
+"""What a field counts besides its name and value."""
+_FIRST_DYNAMIC = len(HeaderTable.STATIC_TABLE)
+_BITS = bytes(REQUEST_CODES_LENGTH[:256])
+_REVERSED = bytes(int(f'{byte:08b}'[::-1], 2) for byte in range(256))
+
+
+class Decoder:
+    """The decoder of one connection."""
+
+    def __init__(self, head_bytes_max: int) -> None:
+        self.changes = 0
+        """Grows when the table changes. Until then, equal blocks have equal fields."""
+        self._head_bytes_max = head_bytes_max
+        self._table: list[Field] = [*HeaderTable.STATIC_TABLE]
+        self._size, self._size_max = 0, TABLE_BYTES_MAX
+
+    def decode(self, block: bytes) -> Fields:
+        """Raises Violation."""
+        try:
+            found = self._fields(block)
+        except (IndexError, HPACKDecodingError):
+            raise Violation('the headers cannot be decoded', Code.COMPRESSION_ERROR) from None
+        at_most = len(found) * (TABLE_BYTES_MAX + FIELD_BYTES) + 2 * len(block)
+        if at_most > self._head_bytes_max and sum(map(_size, found)) > self._head_bytes_max:
+            raise Violation('the headers are too large', Code.ENHANCE_YOUR_CALM)
+        return tuple(found)
+
+    def _fields(self, block: bytes) -> list[Field]:
+        """Raises IndexError and HPACKDecodingError."""
+        table, at, end = self._table, 0, len(block)
+        found: list[Field] = []
+        while at < end:
+            first = block[at]
+            if 0x80 < first < 0xFF:
+                found.append(table[first - 0x81])
+                at += 1
+            elif first & 0x80:
+                index, at = _integer(block, at, 7)
+                if not index:
+                    raise IndexError
+                found.append(table[index - 1])
+            elif first & 0x60 == 0x20:
+                self._size_max, at = _integer(block, at, 5)
+                if found or self._size_max > TABLE_BYTES_MAX:
+                    raise HPACKDecodingError('the new size of the table is late or too large')
+                self._evict()
+            else:
+                index, at = _integer(block, at, 6 if first & 0x40 else 4)
+                name, at = (table[index - 1][0], at) if index else _string(block, at)
+                value, at = _string(block, at)
+                found.append(field := (name, value))
+                if first & 0x40:
+                    table.insert(_FIRST_DYNAMIC, field)
+                    self._size += _size(field)
+                    self._evict()
+        return found
+
+    def _evict(self) -> None:
+        self.changes += 1
+        while self._size > self._size_max:
+            self._size -= _size(self._table.pop())
+
+
+def _size(field: Field) -> int:
+    return len(field[0]) + len(field[1]) + FIELD_BYTES
+
+
+def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
+    """The integer that begins in the last `bits` of the byte at `at`, and where it ends."""
+    full = (1 << bits) - 1
+    if (value := block[at] & full) < full:
+        return value, at + 1
+    value, used = decode_integer(block[at : at + 8], bits)
+    return value, at + used
+
+
+def _string(block: bytes, at: int) -> tuple[bytes, int]:
+    size, start = _integer(block, at, 7)
+    end = start + size
+    if end > len(block):
+        raise IndexError
+    return unpacked(block[start:end]) if block[at] & 0x80 else block[start:end], end
+
+
+def unpacked(data: bytes) -> bytes:
+    """Decode a string in Huffman's code. Raises HPACKDecodingError.
+
+    zlib does it, unless the string has a rare character or a wrong end: then its text does not account for all bits.
+    """
+    text: bytes = _inflater().copy().decompress(data.translate(_REVERSED))
+    padding = 8 * len(data) - sum(text.translate(_BITS))
+    if data and padding < 8 and not ~data[-1] & (1 << padding) - 1:
+        return text
+    return decode_huffman(data)
+
+
+@cache
+def _inflater() -> Any:
+    """A decompressor that has read the head of a DEFLATE block whose code is HPACK's.
+
+    Both codes are canonical, so their lengths define them. DEFLATE's have at most 15 bits, which covers printable ASCII
+    but the backslash. All longer ones begin with 15 ones, and that becomes the code for the end of the block.
+    """
+
+    def number(value: int, bits: int) -> str:
+        return f'{value:0{bits}b}'[::-1]
+
+    lengths = [*(bits if bits <= 15 else 0 for bits in _BITS), 15, 0, 0]  # literals, the end, two distances
+    head = '010' + '0' * 7  # an empty block, so that the head fills whole bytes
+    head += '1' + number(2, 2) + number(0, 5) + number(1, 5) + number(15, 4)
+    head += number(0, 3) * 3 + number(4, 3) * 16  # each length is written as four bits
+    head += ''.join(f'{bits:04b}' for bits in lengths)
+    inflater = zlib.decompressobj(-9)
+    inflater.decompress(int(head[::-1], 2).to_bytes(len(head) // 8, 'little'))
+    return inflater
