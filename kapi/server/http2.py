@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, cast
 
 import structlog
@@ -161,6 +162,34 @@ def when_left(request: web.BaseRequest, callback: Callable[[], None]) -> None:
     protocol: object = request.protocol
     if isinstance(protocol, Exchange):
         protocol.on_left = callback
+
+
+def outlet_of(request: web.BaseRequest) -> Callable[[bytes], bool] | None:
+    """A function that adds a chunk to the request's begun and chunked response, without waiting.
+
+    It returns False and sends nothing if the client is behind or has left.
+    """
+    protocol: object = request.protocol
+    if request.method != 'GET':
+        return None
+    if isinstance(protocol, Exchange):
+        return partial(_offer_to_stream, protocol.stream)
+    return partial(_offer_to_connection, protocol) if isinstance(protocol, Connection) else None
+
+
+def _offer_to_stream(stream: Stream, chunk: bytes) -> bool:
+    if stream.unsent or stream.is_closed:
+        return False
+    stream.send(chunk)
+    return True
+
+
+def _offer_to_connection(connection: Connection, chunk: bytes) -> bool:
+    transport = connection.transport
+    if transport is None or transport.is_closing() or connection.writing_paused:
+        return False
+    transport.write(b'%x\r\n%b\r\n' % (len(chunk), chunk))
+    return True
 
 
 def _message(head: Head) -> RawRequestMessage:

@@ -277,31 +277,49 @@ class Cache:
     # — writing —
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
-        await self.batches.join(key)
-        return self._wrote(await self.storage.create(key, value, ttl_s=ttl_s))
+        expected = self._expected(key)
+        try:
+            expected.add(key)
+            await self.batches.join(key)
+            return self._wrote(await self.storage.create(key, value, ttl_s=ttl_s))
+        finally:
+            expected.discard(key)
 
     async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
         if origin is None:
             entry = self.peek(key)
             origin = entry.versioned if entry is not None else None
         tried: list[Versioned] = []
+        expected = self._expected(key)
 
         async def attempt(current: Versioned) -> bytes:
             value = await change(current)
+            expected.add(key)
             if not tried:
                 await self.batches.join(key)
             tried[:] = [current]
             return value
 
-        stored = await self.storage.update(key, attempt, ttl_s=ttl_s, origin=origin)
+        try:
+            stored = await self.storage.update(key, attempt, ttl_s=ttl_s, origin=origin)
+        finally:
+            expected.discard(key)
         return stored if stored.rv == tried[0].rv else self._wrote(stored, tried[0].value)
 
     async def delete(self, key: str, *, check: Check | None = None, origin: Versioned | None = None) -> Versioned:
         if origin is None:
             entry = self.peek(key)
             origin = entry.versioned if entry is not None else None
-        await self.batches.join(key)
-        return self._wrote(await self.storage.delete(key, check=check, origin=origin))
+        expected = self._expected(key)
+        try:
+            expected.add(key)
+            await self.batches.join(key)
+            return self._wrote(await self.storage.delete(key, check=check, origin=origin))
+        finally:
+            expected.discard(key)
+
+    def _expected(self, key: str) -> set[str]:
+        return self.resource(resource_prefix(key)).hub.expected
 
     def _wrote(self, stored: Versioned, replaced: bytes | None = None) -> Versioned:
         for observer in self.observers:

@@ -164,11 +164,7 @@ class CacheEvent:
 
 def frame(kind: str, body: bytes) -> bytes:
     """One line of a watch."""
-    return b''.join(frame_parts(kind, body))
-
-
-def frame_parts(kind: str, body: bytes) -> tuple[bytes, ...]:
-    return b'{"type":"%b","object":' % kind.encode(), body, b'}\n'
+    return b'{"type":"%b","object":%b}\n' % (kind.encode(), body)
 
 
 def within(scope: str, key: str) -> bool:

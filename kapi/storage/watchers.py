@@ -1,10 +1,12 @@
-"""Fan-out: which watcher gets which change, with no more work per watcher than appending to its buffer.
+"""Fan-out: which watcher gets which change, and when.
 
 Watchers with the same scope and selector form a group, for which a change is tested once. A change visits only the
 groups of its namespace, its name and the values of its fields, so other watchers cost nothing.
 
-Each write to a client is a system call. The members of a large group are therefore woken a few at a time: requests are
-served in between, and the changes that they make go out in the same writes.
+Each write to a client is a system call. A large group therefore keeps its changes in one log, and its members are
+served in rounds, some in each event-loop iteration. A member gets all that it lacks in one write. A round begins at
+once, unless more writes of the resource are on their way to the store. Then it waits for their events, but at most
+about as long as a round takes.
 
 A publisher never waits. A watcher whose buffer is full is cut: it gets `Overflow`, its connection is closed, and its
 client lists again or resumes from the last version it saw.
@@ -13,21 +15,22 @@ client lists again or resumes from the last version it saw.
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterable
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
-from functools import cached_property
 
-from kapi.storage.entries import CacheEvent, Entry, EventType, FieldPath, frame_parts
+from kapi.storage.entries import CacheEvent, Entry, EventType, FieldPath
 
 WATCH_BUFFER_EVENTS_MAX = 10_000
 """Events one watcher may lag behind before it is cut; a few seconds of the busiest resource."""
 WATCH_BUFFER_BYTES_MAX = 64 * 1024 * 1024
 """Stored bytes of the objects in these events."""
-WAKES_MIN, WAKES_MAX = 16, 128
-"""The least and the most members of large groups that one event-loop iteration wakes."""
-BATCH_EVENTS = 64
-"""More than WAKES_MIN members are woken when they would otherwise fall behind by more than this many events."""
+SMALL_GROUP = 16
+"""A group of up to this many watchers gets each change at once."""
+SERVED_AT_ONCE = 64
+"""How many members of large groups are served in one event-loop iteration."""
+GATHER_S_EACH, GATHER_S_MAX = 20e-6, 0.02
+"""How long a round waits for further changes: for each of its watchers, and at most."""
 
 Matches = Callable[[Entry], bool]
 
@@ -43,7 +46,7 @@ class Filter:
     """All selected objects have this value at `path`, if there is a path."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Delivery:
     """A change as one group of watchers sees it, with the event type that follows from their selector."""
 
@@ -54,10 +57,8 @@ class Delivery:
     def entry(self) -> Entry:
         return self.event.gone if self.type == 'DELETED' else self.event.entry
 
-    @cached_property
-    def parts(self) -> tuple[bytes, ...]:
-        """The parts of the event's line in a plain watch. The object's text is not copied."""
-        return frame_parts(self.type, self.entry.raw)
+
+Deliveries = tuple[Delivery, ...]
 
 
 class Overflow(Exception):
@@ -67,13 +68,14 @@ class Overflow(Exception):
 class Watcher:
     """One watch: a filter, a bounded buffer and a wake-up."""
 
-    __slots__ = ('_buffer', '_closed', '_loop', '_size', '_waiter', 'filter', 'on_cut', 'progress', 'taken_bytes')
+    __slots__ = ('_buffer', '_closed', '_loop', '_size', '_waiter', 'filter', 'groups', 'on_cut', 'progress', 'push')
 
     def __init__(self, only: Filter | None) -> None:
         self.filter = only
+        self.groups: list[Group] = []
+        self.push: Callable[[Deliveries, int], bool] | None = None
+        """Sends deliveries of the given size in place of a waiting `take`, and returns whether it could."""
         self._loop: asyncio.AbstractEventLoop | None = None
-        self.taken_bytes = 0
-        """Stored bytes of the objects that the last `take` returned."""
         self._buffer: list[Delivery] = []
         self._size = 0
         self._waiter: asyncio.Future[None] | None = None
@@ -86,26 +88,18 @@ class Watcher:
     def offer(self, event: CacheEvent) -> None:
         """Buffer the event if it concerns this watcher; never waits."""
         for delivery in replay(self.filter.matches if self.filter else None, (event,)):
-            wake(self.deliver([delivery], (self,)))
+            self.deliver((delivery,), delivery.entry.size)
 
-    @staticmethod
-    def deliver(deliveries: list[Delivery], watchers: Iterable[Watcher]) -> list[asyncio.Future[None]]:
-        """Buffer the deliveries for each watcher.
-
-        Returns the futures of the waiting watchers, for the caller to wake.
-        """
-        size, waiters = sum([delivery.entry.size for delivery in deliveries]), []
-        lag_max = WATCH_BUFFER_EVENTS_MAX - len(deliveries)
-        for watcher in watchers:
-            watcher._size += size
-            if watcher._size > WATCH_BUFFER_BYTES_MAX or len(watcher._buffer) > lag_max:
-                watcher.cut()
-            elif watcher._closed is None:
-                watcher._buffer += deliveries
-                if watcher._waiter is not None:
-                    waiters.append(watcher._waiter)
-                    watcher._waiter = None
-        return waiters
+    def deliver(self, deliveries: Deliveries, size: int) -> None:
+        """Buffer the deliveries, whose objects have `size` stored bytes, and end the wait of `take`."""
+        if self._closed is not None:
+            return
+        self._size += size
+        self._buffer += deliveries
+        if self._size > WATCH_BUFFER_BYTES_MAX or len(self._buffer) > WATCH_BUFFER_EVENTS_MAX:
+            self.cut()
+        else:
+            self.wake()
 
     def cut(self) -> None:
         """End the watch: what is buffered is dropped, the next `take` raises Overflow."""
@@ -118,7 +112,7 @@ class Watcher:
     @property
     def pending(self) -> bool:
         """Whether something waits to be taken."""
-        return bool(self._buffer)
+        return bool(self._buffer) or any(group.members[self] < group.end for group in self.groups)
 
     def wake(self) -> None:
         waiter, self._waiter = self._waiter, None
@@ -127,15 +121,55 @@ class Watcher:
 
     async def take(self) -> list[Delivery]:
         """Take all buffered deliveries, waiting while there are none. Returns none after a `wake`. Raises Overflow."""
+        self._catch_up()
         if not self._buffer and self._closed is None:
             self._loop = self._loop or asyncio.get_running_loop()  # a system call before Python 3.12
             self._waiter = self._loop.create_future()
-            await self._waiter
+            try:
+                await self._waiter
+            finally:
+                self._waiter = None
+            self._catch_up()
         if self._closed is not None:
             raise self._closed
-        taken, self.taken_bytes = self._buffer, self._size
-        self._buffer, self._size = [], 0
+        taken, self._buffer, self._size = self._buffer, [], 0
         return taken
+
+    def _catch_up(self) -> None:
+        for group in self.groups:
+            if group.log:
+                group.serve((self,))
+
+
+class Group:
+    """Watchers that get the same deliveries."""
+
+    __slots__ = ('end', 'log', 'members')
+
+    def __init__(self) -> None:
+        self.log: list[Delivery] = []
+        """The latest deliveries, which some members may lack."""
+        self.end = 0
+        """How many deliveries have entered the log."""
+        self.members: dict[Watcher, int] = {}
+        """How many of these each member has got."""
+
+    def serve(self, watchers: Iterable[Watcher]) -> None:
+        """Give each of these members what it lacks. Those that lack the same get one tuple."""
+        members, end, size = self.members, self.end, 0
+        lacked: Deliveries = ()
+        for watcher in watchers:
+            if count := end - members.get(watcher, end):
+                if count != len(lacked):
+                    lacked = tuple(self.log[-count:])
+                    size = sum([delivery.entry.size for delivery in lacked])
+                members[watcher] = end
+                if watcher._waiter is None or watcher.push is None or not watcher.push(lacked, size):
+                    watcher.deliver(lacked, size)
+
+    def forget(self, end: int) -> None:
+        """Drop the deliveries before `end`, which all members have got."""
+        del self.log[: len(self.log) - (self.end - end)]
 
 
 def wake(waiters: Iterable[asyncio.Future[None]]) -> None:
@@ -176,13 +210,15 @@ class Hub:
     """The watchers of one resource."""
 
     def __init__(self) -> None:
-        self._groups: dict[Route, dict[Filter | None, dict[Watcher, None]]] = {}
+        self.expected: set[str] = set()
+        """The keys of this server's writes whose events have not arrived yet."""
+        self._groups: dict[Route, dict[Filter | None, Group]] = {}
         self._paths: dict[str, Counter[FieldPath | None]] = {}
         """By scope: the number of watchers that are routed by each field."""
-        self._staged: dict[tuple[Route, Filter | None], list[Delivery]] = {}
-        self._due: deque[asyncio.Future[None]] = deque()
-        self._owed = 0
-        """The number of watchers that must be woken to keep up with the events."""
+        self._due: dict[Group, None] = {}
+        """The groups of the next round."""
+        self._round: Iterator[bool] | None = None
+        self._gathering: asyncio.TimerHandle | None = None
 
     def __len__(self) -> int:
         return len(self.everyone())
@@ -193,14 +229,18 @@ class Hub:
         `scope` is the resource's prefix, a namespace's prefix below it, or one object's whole key.
         """
         route = _route(scope, watcher.filter)
-        self._groups.setdefault(route, {}).setdefault(watcher.filter, {})[watcher] = None
+        group = self._groups.setdefault(route, {}).setdefault(watcher.filter, Group())
+        group.members[watcher] = group.end
+        watcher.groups.append(group)
         self._paths.setdefault(scope, Counter())[route[1]] += 1
 
     def remove(self, scope: str, watcher: Watcher) -> None:
         route = _route(scope, watcher.filter)
         groups = self._groups[route]
-        del groups[watcher.filter][watcher]
-        if not groups[watcher.filter]:
+        group = groups[watcher.filter]
+        del group.members[watcher]
+        watcher.groups.remove(group)
+        if not group.members:
             del groups[watcher.filter]
         if not groups:
             del self._groups[route]
@@ -210,6 +250,7 @@ class Hub:
 
     def publish(self, event: CacheEvent, scopes: tuple[str, ...]) -> int:
         """Deliver the event to the watchers of these scopes that it concerns. Returns their number."""
+        self.expected.discard(event.entry.key)
         notified = 0
         for scope in scopes:
             for path in self._paths.get(scope, ()):
@@ -223,34 +264,50 @@ class Hub:
         notified = 0
         for only, group in self._groups.get(route, {}).items():
             if kind := event.type if only is None else _transition(only.matches, event):
-                notified += len(group)
-                if len(group) <= WAKES_MIN:
-                    wake(Watcher.deliver([Delivery(kind, event)], group))
+                notified += len(group.members)
+                delivery = Delivery(kind, event)
+                if group.log or len(group.members) > SMALL_GROUP:
+                    group.log.append(delivery)
+                    group.end += 1
+                    self._due[group] = None
                 else:
-                    self._staged.setdefault((route, only), []).append(Delivery(kind, event))
+                    for watcher in group.members:
+                        watcher.deliver((delivery,), delivery.entry.size)
         return notified
 
     def flush(self) -> None:
-        """Hand the published events to the watchers.
+        """Begin the next round, now or after the expected writes. Call it after publishing a batch of events."""
+        if not self._due or self._round is not None:
+            return
+        if not self.expected:
+            self._begin()
+        elif self._gathering is None:
+            wait_s = min(GATHER_S_EACH * sum(len(group.members) for group in self._due), GATHER_S_MAX)
+            self._gathering = asyncio.get_running_loop().call_later(wait_s, self._begin)
 
-        Call it after publishing a batch, without an await in between. A large group is visited once a batch.
-        """
-        while self._staged:
-            (route, only), deliveries = self._staged.popitem()
-            group = self._groups[route][only]
-            waiters = Watcher.deliver(deliveries, group)
-            if waiters and not self._due:
-                asyncio.get_running_loop().call_soon(self._wake_some)
-            self._due += waiters
-            self._owed = min(self._owed + len(deliveries) * len(group) // BATCH_EVENTS, len(self._due))
+    def _begin(self) -> None:
+        if self._gathering is not None:
+            self._gathering.cancel()
+        self._round = _steps(self._due)
+        self._due, self._gathering = {}, None
+        asyncio.get_running_loop().call_soon(self._step, self._round)
 
-    def _wake_some(self) -> None:
-        due = self._due
-        count = min(max(WAKES_MIN, self._owed), WAKES_MAX, len(due))
-        self._owed = max(0, self._owed - count)
-        wake([due.popleft() for _ in range(count)])
-        if due:
-            asyncio.get_running_loop().call_soon(self._wake_some)
+    def _step(self, steps: Iterator[bool]) -> None:
+        if next(steps, False):
+            asyncio.get_running_loop().call_soon(self._step, steps)
+        else:
+            self._round = None
+            self.flush()
 
     def everyone(self) -> list[Watcher]:
-        return [watcher for groups in self._groups.values() for group in groups.values() for watcher in group]
+        return [watcher for groups in self._groups.values() for group in groups.values() for watcher in group.members]
+
+
+def _steps(groups: Iterable[Group]) -> Iterator[bool]:
+    """One round, in steps of an event-loop iteration."""
+    for group in groups:
+        members, end = [*group.members], group.end
+        for at in range(0, len(members), SERVED_AT_ONCE):
+            group.serve(members[at : at + SERVED_AT_ONCE])
+            yield True
+        group.forget(end)

@@ -1,7 +1,7 @@
 """GET …?watch=true: a stream of events, each a line of JSON or a frame of protobuf.
 
 The stream begins with a look at the cache and a subscription in one step, so nothing falls between them. From then on
-a watcher's whole work is to join the ready-made frames in its buffer and write them. Too old a start is reported
+a watcher's whole work is to write frames, which it shares with its group. Too old a start is reported
 inside the stream (HTTP 200, one ERROR event), because that is where reflectors look for it.
 """
 
@@ -10,35 +10,32 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
-from functools import lru_cache
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
-import orjson
 from aiohttp import web
 
 from kapi.errors import Expired, InternalError, to_status
 from kapi.registry import table
-from kapi.registry.alias import served_entry
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind
 from kapi.registry.listing import scope_of, settle
-from kapi.registry.options import ListOptions, list_options, text
+from kapi.registry.options import ListOptions, list_options
 from kapi.registry.selection import Selection, select
-from kapi.schemas import protoencode
 from kapi.schemas.builtin import empty_metadata
 from kapi.server import audit, helm, websockets
 from kapi.server.context import Context
 from kapi.server.gzipstream import GzipStream
 from kapi.server.handlers.get import namespace_of
-from kapi.server.http2 import when_left
+from kapi.server.http2 import outlet_of, when_left
 from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
-from kapi.server.negotiation import JSON, PARTIAL, PROTOBUF, Form
-from kapi.server.respond import dump, protobuf_body, shown, takes_gzip, warning_headers
+from kapi.server.negotiation import JSON, PROTOBUF
+from kapi.server.respond import shown, takes_gzip, warning_headers
+from kapi.server.watchviews import View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
-from kapi.storage.entries import Entry, Render, frame
-from kapi.storage.watchers import Delivery, Matches, Overflow, Watcher, replay
+from kapi.storage.entries import Entry
+from kapi.storage.watchers import Deliveries, Delivery, Matches, Overflow, Watcher, replay
 from kcore import routine
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.objects import Obj
@@ -53,51 +50,6 @@ INITIAL_END = 'k8s.io/initial-events-end'
 WATCH_LIST = 'Kubernetes 1.33 refuses sendInitialEvents by default; 1.34 accepts it'
 GO_CLIENTS = (') kubernetes/', helm.AGENT)
 """Marks in the User-Agent of client-go. That client falls back to a list when it is refused, and needs no warning."""
-
-
-@dataclass(frozen=True, slots=True)
-class View:
-    """How this watch renders the objects of events. If `render` is None, it sends them as they are."""
-
-    render: Render | None
-    frame: Callable[[str, bytes], bytes] = frame
-
-    def event(self, kind: str, entry: Entry) -> bytes:
-        return self.frame(kind, entry.raw if self.render is None else self.render(entry))
-
-
-def _once(name: str, render: Render) -> View:
-    """A view that renders each entry once, under `name`, for all watchers."""
-    return View(lambda entry: entry.view(name, render))
-
-
-def _notice(ctx: Context, kind: str, obj: Obj) -> bytes:
-    """The frame of a bookmark or an error."""
-    return (protoencode.watch_frame if ctx.form.media == PROTOBUF else frame)(
-        kind, dump(obj, ctx.form, ctx.server.gates)
-    )
-
-
-def view_of(ctx: Context, kind: Kind) -> View:
-    form: Form = ctx.form
-    if form.media == PROTOBUF:
-        return View(lambda entry: protobuf_body(kind, served_entry(kind, entry), form), protoencode.watch_frame)
-    if form.transform == 'Table':
-        include = table.check_include(text(ctx.info.query, 'includeObject'))
-        now = ctx.server.env.clock.wall
-
-        def rows(entry: Entry) -> bytes:
-            meta = {'resourceVersion': str(entry.rv)}
-            obj = served_entry(kind, entry).glance()
-            return orjson.dumps(table.table(kind, [obj], now(), include=include, meta=meta, version=form.version))
-
-        return _once(f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}', rows)
-    if form.transform == PARTIAL:
-        return _once(f'partial/{form.version}', lambda entry: orjson.dumps(shown(entry.glance(), form)))
-    if kind.alias is not None or kind.conversion is not None:
-        name = f'served/{kind.resource.api_version}/{kind.edition}'
-        return _once(name, lambda entry: served_entry(kind, entry).raw)
-    return View(None)
 
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
@@ -126,7 +78,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
                 await stream.run(initial)
             await response.write_eof()
         except (InternalError, Expired) as e:  # a conversion webhook failed in the middle, or a fault was injected
-            await response.write(_notice(ctx, 'ERROR', to_status(e)))
+            await response.write(notice(ctx, 'ERROR', to_status(e)))
             await response.write_eof()
         except (ConnectionResetError, Overflow):
             pass  # the client left, or was too slow and starts again
@@ -167,7 +119,7 @@ def _subscribe(
         watcher = cache.subscribe(prefix, scope, start, only)
     except Compacted as e:
         status = to_status(Expired(f'too old resource version: {start} ({e.oldest})'))
-        return None, [], _notice(ctx, 'ERROR', status)
+        return None, [], notice(ctx, 'ERROR', status)
     initial: list[Entry] = []
     if wants_state:
         resource = cache.resource(prefix)
@@ -182,32 +134,6 @@ async def _converted(conversion: Conversion, selection: Selection, entries: list
     served = await conversion.served(entries)
     matches = selection.matches
     return [e for e in served if matches is None or matches(e)] if selection.asks else served
-
-
-def _joined(frames: Iterator[bytes]) -> Iterator[bytes]:
-    """Frames in pieces of about CHUNK_BYTES, so that what waits for a slow reader is not copied as a whole."""
-    pending: list[bytes] = []
-    size = 0
-    for one in frames:
-        pending.append(one)
-        size += len(one)
-        if size > CHUNK_BYTES:
-            yield b''.join(pending)
-            pending, size = [], 0
-    if pending:
-        yield b''.join(pending)
-
-
-@lru_cache(2)
-def _plain_chunk(*deliveries: Delivery) -> bytes:
-    """The frames of a batch of deliveries, joined.
-
-    Members of a group that are woken together have the same deliveries, and share this text.
-    """
-    parts: list[bytes] = []
-    for delivery in deliveries:
-        parts += delivery.parts
-    return b''.join(parts)
 
 
 class _Stream:
@@ -239,6 +165,8 @@ class _Stream:
         self.bookmark_at = self.loop.time() + BOOKMARK_INTERVAL_S * rng.uniform(0.9, 1.1)
         self.due = min(self.end, self.bookmark_at)
         self._timer: routine.Timer | None = None
+        self._labels = kind.resource.group, kind.resource.version, kind.resource.kind
+        self._webhook = None if kind.conversion is None or kind.conversion.simple else kind.conversion
 
     async def run(self, initial: list[Entry]) -> None:
         """Send events until the watch times out.
@@ -254,9 +182,12 @@ class _Stream:
             with self._seated():
                 await self._write_initial(initial)
             initial.clear()  # else the watch would keep these versions in memory
+            if type(self.response) is web.StreamResponse and not self._webhook and (outlet := outlet_of(self.ctx.raw)):
+                self.watcher.push = partial(self._push, outlet)
             with self.ctx.server.faults.watching(self.watcher, self.ctx.request):
                 await self._follow()
         finally:
+            self.watcher.push = None
             ending.cancel()
             if self._timer is not None:
                 self._timer.cancel()
@@ -293,36 +224,44 @@ class _Stream:
             await self.response.write(b''.join(chunk))
 
     async def _follow(self) -> None:
-        sent = self.ctx.server.metrics.watch_events
-        resource = self.kind.resource
-        labels = (resource.group, resource.version, resource.kind)
         write, take, time = self.response.write, self.watcher.take, self.loop.time
         transport, cache, faults = self.ctx.raw.transport, self.ctx.server.cache, self.ctx.server.faults
         while not cache.closing:
             taken = await take()
-            if taken and self.kind.conversion is not None:
-                taken = await self._convert(self.kind.conversion, taken)
+            if taken and self._webhook is not None:
+                taken = await self._convert(self._webhook, taken)
             if faults.active:
                 if (disturbed := await faults.disturb(self.watcher, taken)) is None:
                     return
                 taken = disturbed
             if taken:
-                for chunk in self._chunks(taken):
+                for chunk in self.view.chunks(taken):
                     await write(chunk)
-                self.watcher.progress = taken[-1].event.rv
-                sent[labels] += len(taken)
+                self._note_sent(taken)
             elif transport is None or transport.is_closing():
                 return  # the client left
             # Also after events: the timer may have fired while they were written.
             if time() >= self.due and await self._is_over():
                 return
 
-    def _chunks(self, taken: list[Delivery]) -> Iterable[bytes]:
-        if self.view.render is not None:
-            return _joined(self.view.event(delivery.type, delivery.entry) for delivery in taken)
-        if self.watcher.taken_bytes > CHUNK_BYTES:
-            return _joined(b''.join(delivery.parts) for delivery in taken)
-        return (_plain_chunk(*taken),)
+    def _push(self, outlet: Callable[[bytes], bool], deliveries: Deliveries, size: int) -> bool:
+        """Send events while `_follow` waits, unless that may take a wait too. Returns whether they were sent.
+
+        Not waking each watcher's task, and sharing its chunk, halve the server's time for an event with 500 watchers.
+        """
+        if size > CHUNK_BYTES or self.ctx.server.faults.active:
+            return False
+        try:
+            chunk = self.view.chunk(deliveries, size)
+        except Exception:  # `_follow` meets the error again, and it ends this watch alone
+            return False
+        if is_sent := outlet(chunk):
+            self._note_sent(deliveries)
+        return is_sent
+
+    def _note_sent(self, deliveries: Sequence[Delivery]) -> None:
+        self.watcher.progress = deliveries[-1].event.rv
+        self.ctx.server.metrics.watch_events[self._labels] += len(deliveries)
 
     async def _is_over(self) -> bool:
         """Send a bookmark if one is due, and return whether the watch's time is up. The end also gets a bookmark."""
@@ -360,4 +299,4 @@ class _Stream:
             body = table.table(self.kind, [], self.ctx.server.env.clock.wall(), include='None', meta=meta)
         else:
             body = shown({'kind': r.kind, 'apiVersion': r.api_version, 'metadata': meta}, self.ctx.form)
-        return _notice(self.ctx, 'BOOKMARK', body)
+        return notice(self.ctx, 'BOOKMARK', body)

@@ -15,6 +15,8 @@ from kapi.schemas import protoencode
 from kapi.schemas.openapi import META
 from kapi.server.handlers import watch as watches
 from kapi.server.metrics import Metrics
+from kapi.server.negotiation import Form
+from kapi.server.watchviews import View
 from kapi.storage.codec import encode
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.watchers import Watcher
@@ -216,13 +218,13 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
     ctx: Any = SimpleNamespace(
         server=server,
         raw=SimpleNamespace(transport=transport, protocol=None),
-        form=watches.Form(),
+        form=Form(),
         seat=None,
         request=None,
     )
     watcher, sink = Watcher(None), _SlowSink()
     options = ListOptions(watch=True, bookmarks=True, timeout_s=1)
-    stream = watches._Stream(ctx, kind, options, view=watches.View(None), watcher=watcher, response=sink)
+    stream = watches._Stream(ctx, kind, options, view=View(None), watcher=watcher, response=sink)
     sink.stream = stream
     stream.end = asyncio.get_running_loop().time() + 0.02
     watcher.offer(CacheEvent('ADDED', Entry('/registry/configmaps/default/a', encode(obj), 8), None))

@@ -10,12 +10,14 @@ from typing import Any
 
 import httpx
 import orjson
+import pytest
 from aiohttp import web
 
 from kapi.app import tls_context
 from kapi.flow.turns import READS_OF_FLOW, LoopBudget
 from kapi.server.http2 import HANDLERS_MAX
 from kapi.server.listener import Listener
+from kapi.server.negotiation import JSON, PROTOBUF
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.frames import Code, frame
 from tests.support.waiting import until
@@ -92,9 +94,11 @@ async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it
         assert review.extensions['network_stream'] is watch.extensions['network_stream']
 
 
+@pytest.mark.parametrize(('small_group', 'names'), [(16, 'abc'), (0, 'abcdefg')], ids=['alone', 'in rounds'])
 async def test_a_watch_ends_when_it_is_reset_or_too_slow_and_its_connection_stays(
-    world: Any, api: Any, authority: Any, monkeypatch: Any
+    world: Any, api: Any, authority: Any, monkeypatch: Any, *, small_group: int, names: str
 ) -> None:
+    monkeypatch.setattr('kapi.storage.watchers.SMALL_GROUP', small_group)
     monkeypatch.setattr('kapi.storage.watchers.WATCH_BUFFER_EVENTS_MAX', 1)
     watchers = world.server.cache.resource('/registry/configmaps/').hub
     async with raw(authority, int(world.base.rpartition(':')[2]), window=0) as client:
@@ -103,11 +107,37 @@ async def test_a_watch_ends_when_it_is_reset_or_too_slow_and_its_connection_stay
             await client.next(frames.HEADERS)
         client.reset(1)
         await until(lambda: len(watchers) == 1)
-        for name in 'abc':
+        for name in names:
             await api.post(CM, {'metadata': {'name': name}})
         assert await client.next(frames.RST_STREAM) == (3, Code.INTERNAL_ERROR.to_bytes(4))
         client.get(5, '/version')
         assert (await client.next(frames.HEADERS))[0] == 5
+
+
+@pytest.mark.parametrize('version', ['HTTP/1.1', 'HTTP/2'])
+async def test_members_of_a_large_group_get_the_bytes_that_a_single_watcher_gets(
+    world: Any, api: Any, authority: Any, monkeypatch: Any, version: str
+) -> None:
+    monkeypatch.setattr('kapi.storage.watchers.SMALL_GROUP', 1)
+    forms = [JSON, PROTOBUF, *(f'{media};as=PartialObjectMetadata;g=meta.k8s.io;v=v1' for media in (JSON, PROTOBUF))]
+    start = f'{CM}?watch=1&resourceVersion={world.server.cache.revision}'
+    options = {'base_url': world.base, 'verify': client_tls(authority), 'http2': version == 'HTTP/2', 'timeout': 20}
+    async with httpx.AsyncClient(**options) as client:
+
+        async def watch(form: str, query: str) -> httpx.Response:
+            return await client.send(client.build_request('GET', start + query, headers={'Accept': form}), stream=True)
+
+        alone = [await watch(form, f'&labelSelector=!no{number}') for number, form in enumerate(forms)]
+        grouped = [await watch(form, '') for form in forms * 2]
+        for number, size in enumerate([1, 20_000, 200_000, 1]):
+            await api.post(CM, {'metadata': {'name': f'n{number}'}, 'data': {'a': 'x' * size}})
+        await asyncio.gather(*(api.delete(f'{CM}/n{number}') for number in range(4)))
+        await world.server.cache.fresh()
+        await until(lambda: sum(world.server.metrics.watch_events.values()) == 8 * 3 * len(forms))
+        world.server.cache.end_watches()
+        expected = [await reply.aread() for reply in alone]
+        assert [await reply.aread() for reply in grouped] == expected * 2
+        assert ([body.count(b'DELETED') for body in expected], grouped[0].http_version) == ([4] * 4, version)
 
 
 async def test_http2_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(world: Any, authority: Any) -> None:

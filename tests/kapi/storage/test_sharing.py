@@ -18,8 +18,9 @@ from kapi.storage.base import StorageUnavailable
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kapi.storage.urls import open_storage
-from kapi.storage.watchers import WAKES_MIN, replay
+from kapi.storage.watchers import SERVED_AT_ONCE, SMALL_GROUP, replay
 from kcore import tasks
+from tests.support.waiting import until
 
 POD = next(k for k in KINDS if (k.resource.group, k.resource.plural) == ('', 'pods'))
 PODS = '/registry/pods/'
@@ -69,7 +70,7 @@ async def test_routed_watchers_get_the_same_events_as_filtering_every_event_give
     watchers = [
         (s, cache.subscribe(PODS, s, start, select(POD, o).filter))
         for s in scopes
-        for o in SELECTORS + SELECTORS[:2] * WAKES_MIN
+        for o in SELECTORS + SELECTORS[:2] * SMALL_GROUP
     ]
     await churn(cache, random.Random(1), 600)
     resource = cache.resource(PODS)
@@ -99,12 +100,72 @@ async def test_a_write_is_not_tested_against_the_watchers_of_other_nodes(cache):
 
 
 async def test_a_large_group_of_watchers_is_woken_in_slices_and_its_last_members_get_batches(cache):
-    taking = asyncio.gather(*(cache.subscribe(PODS, PODS, cache.revision, None).take() for _ in range(20 * WAKES_MIN)))
+    watchers = [cache.subscribe(PODS, PODS, cache.revision, None) for _ in range(20 * SERVED_AT_ONCE)]
+    taking = asyncio.gather(*(watcher.take() for watcher in watchers))
     for name in 'pq':
         await put(cache, 'a', name)
         await asyncio.sleep(0)
     taken = await taking
     assert (len(taken[0]), len(taken[-1])) == (1, 2)
+
+
+@pytest.mark.parametrize(('gather_s', 'batches'), [(60, [2]), (0, [1, 1])], ids=['in time', 'too late'])
+async def test_a_round_waits_only_for_writes_that_are_under_way(cache, monkeypatch, gather_s, batches):
+    monkeypatch.setattr('kapi.storage.watchers.GATHER_S_EACH', 60)
+    monkeypatch.setattr('kapi.storage.watchers.GATHER_S_MAX', gather_s)
+    pushed, go, create = [], asyncio.Event(), cache.storage.create
+    watchers = [cache.subscribe(PODS, PODS, cache.revision, None) for _ in range(SMALL_GROUP + 1)]
+    watchers[0].push = lambda deliveries, _: pushed.append(len(deliveries)) or True
+    taking = tasks.start_detached('take', watchers[0].take())
+
+    async def slowly(key, value, **options):
+        if key.endswith('slow'):
+            await go.wait()
+        return await create(key, value, **options)
+
+    monkeypatch.setattr(cache.storage, 'create', slowly)
+    slow = tasks.start_detached('write', put(cache, 'a', 'slow'))
+    await until(lambda: cache.resource(PODS).hub.expected)
+    await put(cache, 'a', 'quick')
+    await until(lambda: gather_s or pushed)
+    for _ in range(10):
+        await asyncio.sleep(0)
+    go.set()
+    await slow
+    await until(lambda: sum(pushed) == 2)
+    await put(cache, 'a', 'alone')
+    await until(lambda: sum(pushed) == 3)
+    await tasks.stop(taking)
+    assert pushed == [*batches, 1]
+
+
+async def test_members_that_come_and_go_during_rounds_get_each_event_once_and_in_order(cache, monkeypatch):
+    monkeypatch.setattr('kapi.storage.watchers.SERVED_AT_ONCE', 1)
+    rng, start, members = random.Random(3), cache.revision, {}
+
+    async def follow(watcher, seen):
+        watcher.push = lambda deliveries, _: rng.random() < 0.7 and not seen.extend(deliveries)
+        while True:
+            seen.extend(await watcher.take())
+
+    async def leave(watcher):
+        task, seen = members.pop(watcher)
+        await tasks.stop(task)
+        seen += await watcher.take() if watcher.pending else ()
+        cache.unsubscribe(PODS, PODS, watcher)
+        assert [d.event for d in seen] == [*cache.resource(PODS).history.since(start, PODS)]
+
+    for size in (SMALL_GROUP + 9, SMALL_GROUP - 2) * 4:
+        while len(members) != size:
+            await churn(cache, rng, 1)
+            if len(members) > size:
+                await leave(rng.choice([*members]))
+            else:
+                watcher, seen = cache.subscribe(PODS, PODS, start, None), []
+                members[watcher] = tasks.start_detached('follow', follow(watcher, seen)), seen
+    await until(lambda: not next(iter(members)).groups[0].log)
+    while members:
+        await leave(next(iter(members)))
 
 
 @pytest.mark.parametrize('namespace', ['', 'b'])
