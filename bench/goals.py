@@ -69,6 +69,7 @@ STORE = (
         )
     ),
     Goal('cas', '16 contenders', 'wins_per_s', 4),
+    Goal('lease', '1 clients', 'ops_per_s', 1),
     Goal('lease', '100 clients', 'ops_per_s', 1),
     Goal('failover', FAILOVER, 'median_ms', most=500),
     Goal('put', '100000 keys', 'rss_mb', 1),

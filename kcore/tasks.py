@@ -158,6 +158,14 @@ def leaves(e: BaseException) -> list[BaseException]:
     return [e]
 
 
+async def set_within(event: asyncio.Event, seconds: float) -> bool:
+    """Wait until the event is set, but at most `seconds`. Returns whether it is set."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
+    return event.is_set()
+
+
 async def first(*waits: Coroutine[Any, Any, object]) -> None:
     """Return when one of `waits` has ended, and cancel the others."""
     tasks = [start_detached('wait', wait) for wait in waits]

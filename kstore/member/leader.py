@@ -9,6 +9,7 @@ from kstore.command import STAMPED, Action
 from kstore.errors import BadRequest, Corrupt, Denied, NoSpace, Outdated, StoreError
 from kstore.member.barrier import ReadBarrier
 from kstore.member.contention import Contention
+from kstore.member.leasekeeper import LeaseKeeper
 from kstore.member.levels import Levels
 from kstore.member.space import Space, grows
 from kstore.member.tickets import Ticket, Tickets
@@ -36,12 +37,14 @@ class Leader:
         tickets: Tickets,
         barrier: ReadBarrier,
         levels: Levels,
+        leases: LeaseKeeper,
         services: Mapping[int, Service],
     ) -> None:
         """`services` holds the handlers of all operations other than writes."""
         self._node = node
         self._fsm = fsm
         self._levels = levels
+        self._leases = leases
         self._space = space
         self._tickets = tickets
         self._contention = Contention(fsm, tickets, barrier, self._propose)
@@ -71,7 +74,9 @@ class Leader:
         if self._fsm.level > 1:
             self._admit(ticket)
         self._space.admit(ticket.body)
-        if not self._contention.take(ticket):
+        if self._leases.holds_back(ticket):
+            self._tickets.retry(ticket, uncertain=False)
+        elif not self._contention.take(ticket):
             self._propose(ticket)
 
     def _admit(self, ticket: Ticket) -> None:

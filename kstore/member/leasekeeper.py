@@ -1,8 +1,15 @@
 """The leader's lease work: renewals in batches, checkpoints, expiry.
 
-A renewal is answered only after a read round has proved that this member still leads, and expiry is proposed only after
+A renewal is answered only if a read round has proved that this member still leads, and expiry is proposed only after
 one: a leader that was stalled or cut off neither keeps a lease alive nor ends one. Neither costs a log write, but for a
 lease with a checkpoint on record, which is withdrawn first (see kstore.mvcc.lease).
+
+A round also covers the renewals in the PROOF_S after it was asked for. A successor is elected later than that moment,
+so it need only add PROOF_S to every lease, and revoke none in its first PROOF_S. Members of 0.2.0 do neither, so this
+needs level 2.
+
+Source: etcd's LeaseRenew (server/etcdserver/v3_server.go) and Promote (server/lease/lessor.go); differs: etcd's leader
+renews without proof until it steps down.
 """
 
 from __future__ import annotations
@@ -12,6 +19,7 @@ from collections.abc import Sequence
 from typing import Any, NoReturn
 
 from kcore.env import Env
+from kcore.tasks import set_within
 from kstore.command import Action, Command
 from kstore.errors import StoreError
 from kstore.member.barrier import ReadBarrier
@@ -28,6 +36,9 @@ CHECKPOINT_S = 1.0
 
 No lease is shorter, so none can begin and end between two passes.
 """
+IDLE_S_MAX = 60.0
+PROOF_S = 0.1
+"""For how long a read round proves to renewals that this member leads. It doubles the rate of a single client."""
 
 
 class LeaseKeeper:
@@ -47,6 +58,9 @@ class LeaseKeeper:
         """
         self._term = 0
         self._proposed = False
+        self._proved_until = self._revocable_from = 0.0
+        self._started = asyncio.Event()
+        """Set when the clock of a lease starts."""
         fsm.on_granted = self._granted
         fsm.on_revoked = self._leases.forget
 
@@ -55,6 +69,7 @@ class LeaseKeeper:
         if leader != member or self._leading != term:
             self._leases.demote()
             self._term, self._leading = 0, term if leader == member else 0
+            self._proved_until, self._revocable_from = 0.0, self._clock.monotonic() + PROOF_S
             if self._leading:
                 self._start_clocks(term)
 
@@ -71,29 +86,46 @@ class LeaseKeeper:
                 self._start_clocks(term)
                 return
             self._term = term
-            self._leases.promote(self._fsm.store.leases, self._clock.monotonic())
+            self._leases.promote(self._fsm.store.leases, self._clock.monotonic() + PROOF_S)
+            self._started.set()
 
         self._barrier.read(ready)
 
     def serve(self, ticket: Ticket) -> None:
         """Serve a KEEPALIVE or LEASE_TTL request at the leader."""
+        asked, term = self._clock.monotonic(), self._term
+        if ticket.op == Op.KEEPALIVE and asked < self._proved_until and self._surely_lives(ticket.body, asked):
+            self._renew(ticket)
+            return
 
         def ready(error: StoreError | None) -> None:
             if error is not None or not self._term:
                 self._tickets.retry(ticket, uncertain=False)
             elif ticket.op == Op.KEEPALIVE:
+                if self._term == term and self._fsm.level > 1:
+                    self._proved_until = asked + PROOF_S
                 self._renew(ticket)
             else:
                 self._tickets.finish(ticket, success(pack(self.describe(ticket.body))))
 
         self._barrier.read(ready)
 
+    def _surely_lives(self, lease_id: int, now: float) -> bool:
+        """An entry that is not applied here may revoke the lease, and another member may have applied it."""
+        return self._node.all_applied and self._leases.remaining(lease_id, now) > 0
+
+    def holds_back(self, ticket: Ticket) -> bool:
+        """Whether a write revokes a lease while the former leader may still renew it."""
+        if self._leading == self._node.term and self._clock.monotonic() >= self._revocable_from:
+            return False
+        return (command := ticket.command) is not None and command.action == Action.REVOKE
+
     def describe(self, lease_id: int) -> list[Any]:
         """A lease as `[lease, ttl, remaining, keys]`; ttl is -1 for an unknown lease."""
         lease = self._fsm.store.leases.get(lease_id)
         if lease is None:
             return [lease_id, -1, 0.0, []]
-        remaining = self._leases.remaining(lease_id, self._clock.monotonic())
+        remaining = min(float(lease.ttl_s), self._leases.remaining(lease_id, self._clock.monotonic()))
         return [lease_id, lease.ttl_s, round(remaining, 3), sorted(lease.keys)]
 
     def _renew(self, ticket: Ticket) -> None:
@@ -119,6 +151,7 @@ class LeaseKeeper:
         lease = self._fsm.store.leases.get(lease_id)
         if self._term and lease is not None:
             self._leases.granted(lease, self._clock.monotonic())
+            self._started.set()
 
     async def run(self) -> NoReturn:
         """Expire and checkpoint until cancelled; does nothing while another member leads."""
@@ -131,13 +164,16 @@ class LeaseKeeper:
             look = now >= checkpoint_at
             if look:
                 checkpoint_at = now + CHECKPOINT_S
-            if not self._term or self._proposed:
+            if self._proposed:
                 continue
             if self._leases.expired(now):
                 self._proposed = True
                 self._barrier.read(self._expire)
             elif look:
                 self._checkpoint()
+                if (idle_s := self._leases.next_duty() - now - CHECKPOINT_S) > 0:
+                    self._started.clear()
+                    await set_within(self._started, min(idle_s, IDLE_S_MAX))
 
     def _expire(self, error: StoreError | None) -> None:
         due = self._leases.expired(self._clock.monotonic()) if error is None and self._term else []

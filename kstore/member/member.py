@@ -101,8 +101,9 @@ class Member:
         }
         levels = self._levels = Levels(node, self.fsm, self.peers, tickets)
         leader = Leader(
-            node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, levels=levels, services=services
-        )
+            node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, levels=levels, leases=self.leases,
+            services=services,
+        )  # fmt: skip
         self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, clock=clock, pending=pending)
         self.verifier = Verifier(self.fsm, node, self.router, config.hash_check_s, config.advice)
         self.flusher = Flusher(self.fsm, self.space, clock, config.flush_ms / 1000)

@@ -3,7 +3,7 @@
 Two halves. `LeaseBook` is replicated state: which leases exist, their TTL, the remaining time last checkpointed, and
 the keys that hang on each; it knows no clock. `LeaseClock` lives on the leader only: deadlines by the monotonic clock,
 one heap, renewals lazy (stale heap items are skipped). A new leader starts each lease at its checkpointed remaining
-time, so a change of leader may lengthen a lease by at most the time since its last checkpoint, and never shortens it.
+time, so a change of leader may lengthen a lease by about the time since its last checkpoint, and never shortens it.
 A renewal is not replicated, except that a lease which has a checkpoint on record, or on its way there, must first have
 it withdrawn: else a later leader would count from the old, shorter figure.
 
@@ -13,6 +13,7 @@ Source: etcd server/lease/lessor.go; differs: etcd restarts TTLs in full unless 
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
@@ -34,6 +35,11 @@ class Lease:
     remaining_s: int
     """The remaining time at the last checkpoint; `ttl_s` without one."""
     keys: set[bytes] = field(default_factory=set)
+
+    @property
+    def checkpoint_s(self) -> float:
+        """The time between two checkpoints."""
+        return max(CHECKPOINT_S_MIN, self.ttl_s / 10)
 
 
 class LeaseBook:
@@ -137,6 +143,14 @@ class LeaseClock:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
 
+    def next_duty(self) -> float:
+        """A time before which no lease expires or needs a checkpoint."""
+        found = math.inf
+        for lease_id, deadline in self._deadlines.items():
+            if (lease := self._book.get(lease_id)) is not None:
+                found = min(found, deadline - max(0.0, lease.remaining_s - lease.checkpoint_s))
+        return found
+
     def due_checkpoints(self, now: float) -> list[tuple[int, int]]:
         """`(lease, remaining seconds rounded up)` for leases whose recorded remaining time is too old."""
         due = []
@@ -145,7 +159,7 @@ class LeaseClock:
             if lease is None:
                 continue
             left = int(max(0.0, deadline - now)) + 1
-            if lease.remaining_s - left >= max(CHECKPOINT_S_MIN, lease.ttl_s / 10):
+            if lease.remaining_s - left >= lease.checkpoint_s:
                 due.append((lease_id, left))
                 if len(due) == CHECKPOINT_BATCH_MAX:
                     break

@@ -311,6 +311,10 @@ class Node:
         return self._core is not None and self._core.has_live_leader
 
     @property
+    def all_applied(self) -> bool:
+        return self._core is not None and self._core.log.last == self._fsm.applied_index
+
+    @property
     def is_learner(self) -> bool:
         return self._core is not None and self.config.id in self._core.conf.learners
 

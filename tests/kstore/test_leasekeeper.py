@@ -10,7 +10,7 @@ from kcore.sim import World
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
-from kstore.member.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, LeaseKeeper
+from kstore.member.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, PROOF_S, LeaseKeeper
 from kstore.member.tickets import Ticket
 from kstore.raft.messages import Entry, EntryKind
 from kstore.state.fsm import StoreFsm
@@ -143,7 +143,7 @@ def test_a_new_leader_starts_lease_clocks_from_its_predecessors_last_entries():
         log.confirm()
         await asyncio.sleep(5.0)
         assert not log.proposed, 'two seconds would be over'
-        assert stage.remaining() == TTL_S - 5.0
+        assert stage.remaining() == round(TTL_S + PROOF_S - 5.0, 3)
 
     stage.run(main)
 

@@ -231,6 +231,8 @@ def lease_safety(history: History, ledger: Ledger, changes: Sequence[float], dar
         ended = ledger.ended.get(lease.id)
         if ended is not None and not lease.revoked:
             not_early(lease, ended)
+        if ended is not None and any(asked > ended.at_s for asked, _ in lease.confirmed):
+            raise Violation(f'lease {lease.id}: ended at {ended.at_s:.3f}, but a later renewal was confirmed')
         if lease.confirmed:
             at = finish_s if ended is None else ended.at_s
             took_over = sorted(c for c in changes if lease.last_asked <= c <= at)

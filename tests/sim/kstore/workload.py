@@ -174,6 +174,8 @@ class Workload:
                     await self._put_leased(name, client, run.id)
                 if not await self._renew(client, run):
                     break
+                if run.id % 2 and not await self._renew(client, run):  # the first one's round covers it
+                    break
             else:
                 if rng.random() < 0.3:
                     await self._revoke(name, client, run)
