@@ -56,6 +56,11 @@ IpAddress = Annotated[str, AfterValidator(_ip)]
 """An IPv4 address, or nothing."""
 
 
+def is_loopback(host: str) -> bool:
+    """Whether a host, as written in an address, is plainly this machine. No name is resolved."""
+    return host in ('localhost', '::1') or (host.startswith('127.') and host.replace('.', '').isdigit())
+
+
 def split_address(value: str) -> tuple[str, int]:
     host, _, port = value.rpartition(':')
     return host.strip('[]'), int(port)

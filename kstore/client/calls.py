@@ -17,7 +17,7 @@ import structlog
 from kcore.env import Env
 from kcore.network.tls import ClientTls
 from kcore.tasks import start_detached, stop
-from kstore.client.connector import DIAL_TIMEOUT_S, SILENCE_S, Connector, Hooks
+from kstore.client.connector import SILENCE_S, Connector, Hooks
 from kstore.client.link import ClientLink
 from kstore.client.watchstream import WatchStream, WatchTable
 from kstore.command import COMMAND_BYTES_MAX, Action, Command, too_large
@@ -103,7 +103,8 @@ class Calls:
             connected=self._attach,
             disconnected=self._watches.reset,
             ping=lambda: self._notify(Op.PROGRESS, _NO_WATCH),  # the cheapest request
-            status=self._status_of,
+            ask=self._ask,
+            waiting=lambda: bool(self._calls),
         )
         self._connector = Connector(
             endpoints, env, hooks, tls=tls, follow_leader=follow_leader, discover=discover, cluster=cluster
@@ -264,6 +265,8 @@ class Calls:
         link = self._connector.link
         if link is None or not link.up:
             return  # sent when there is one
+        if self._connector.resting:
+            self._connector.wake()
         call.tries += 1
         if call.op == Op.WRITE:
             action, arguments = call.arguments[0], call.arguments[1:]
@@ -341,13 +344,13 @@ class Calls:
         for stream in tuple(self._watches.streams.values()):
             self.resume(stream)
 
-    async def _status_of(self, link: ClientLink) -> dict[str, Any]:
+    async def _ask(self, link: ClientLink, op: Op, timeout_s: float) -> Any:
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        call = self._begin(future, Op.STATUS, ())
+        call = self._begin(future, op, ())
         try:
-            link.send(frame(pack((call.number, int(Op.STATUS)))))
-            async with asyncio.timeout(DIAL_TIMEOUT_S):
-                return dict(await future)
+            link.send(frame(pack((call.number, int(op)))), alone=True)
+            async with asyncio.timeout(timeout_s):
+                return await future
         finally:
             self._calls.pop(call.number, None)
 

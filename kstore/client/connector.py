@@ -1,11 +1,15 @@
 """Keeps a client's one connection open, to the leader if possible.
 
 It moves to another endpoint when the connection breaks or falls silent, or when its member knows no leader.
+
+A store on this machine rests while idle (see `kstore.raft.heartbeats`), and so does its client. If its member then
+leaves a call unanswered, the client reads at another member, which makes the others notice a silent leader.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NoReturn, cast
@@ -13,15 +17,16 @@ from typing import Any, NoReturn, cast
 import structlog
 
 from kcore.backoff import Backoff
-from kcore.config import split_address
+from kcore.config import is_loopback, split_address
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, trouble
+from kcore.tasks import set_within
 from kstore.client.link import ClientLink
 from kstore.errors import (
     StoreError,
     Unreachable,
 )
-from kstore.wire import cluster_id
+from kstore.wire import Op, cluster_id
 
 log = structlog.get_logger('kstore.client')
 
@@ -32,8 +37,8 @@ The time doubles until a call is answered, because a member may be busy with the
 """
 PING_S = 0.25
 DIAL_TIMEOUT_S = 0.5
-LEADER_CHECK_ROUNDS = 12
-"""Pings between two checks of the leader, so that a client returns to the leader after a failure."""
+LEADER_CHECK_S = 3.0
+"""Time between two checks of the leader, so that a client returns to it after a failure. Also the longest rest."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,8 +49,10 @@ class Hooks:
     connected: Callable[[], None]
     disconnected: Callable[[], None]
     ping: Callable[[], None]
-    status: Callable[[ClientLink], Awaitable[dict[str, Any]]]
-    """Requests the member's status over a link that may not be the current one yet."""
+    ask: Callable[[ClientLink, Op, float], Awaitable[Any]]
+    """Makes a request with a timeout, over a link that need not be the current one."""
+    waiting: Callable[[], bool]
+    """Whether a call is unanswered."""
 
 
 class _Foreign(ConnectionError):
@@ -76,6 +83,10 @@ class Connector:
         self.link: ClientLink | None = None
         self.endpoint: tuple[str, int] | None = None
         self.silence_s = SILENCE_S
+        self.resting = False
+        """Whether `wake` must be called before a request is sent."""
+        self._woken = asyncio.Event()
+        self._look_around_at = 0.0
         self._hint: tuple[str, int] | None = None
         """The leader's endpoint, to connect to next."""
         self._avoided: tuple[str, int] | None = None
@@ -157,7 +168,7 @@ class Connector:
         """The leader's address, if that is another of our endpoints and not one that just failed us."""
         if not self._follow or (len(self.endpoints) == 1 and not self._discover):
             return None
-        status = await self._hooks.status(link)
+        status = await self._hooks.ask(link, Op.STATUS, DIAL_TIMEOUT_S)
         self._leaderless = not status['leader']
         if self._discover and status['leader'] in status['members']:
             self.endpoints = [split_address(address) for address in status['members'].values()]
@@ -170,24 +181,69 @@ class Connector:
     async def monitor(self) -> NoReturn:
         """Give up a connection that has fallen silent: its member may be stopped without having closed it."""
         loop = asyncio.get_running_loop()
-        rounds = 0
+        check_at = loop.time() + LEADER_CHECK_S
         while True:
             await asyncio.sleep(PING_S)
             link = self.link
             if link is None or not link.up:
                 continue
-            if loop.time() - link.received_at > self.silence_s:
-                self.silence_s = min(2 * self.silence_s, SILENCE_MAX_S)
-                log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
-                self._avoided = self.endpoint
-                link.close()
-            elif loop.time() - link.received_at > PING_S:
-                self._hooks.ping()
-            rounds += 1
-            if rounds % LEADER_CHECK_ROUNDS == 0:
-                self._avoided = None
+            local = all(is_loopback(host) for host, _ in self.endpoints)
+            if not (local and link.answered and not self._hooks.waiting()):
+                await self._check_silence(link, local=local)
+            if link.up and loop.time() >= check_at:
+                check_at, self._avoided = loop.time() + LEADER_CHECK_S, None
                 if await self._moved(link):
                     link.close()
+            if local and link.up and link.answered and not self._hooks.waiting():
+                await self._rest()
+
+    async def _rest(self) -> None:
+        self.resting = True
+        self._woken.clear()
+        if not await set_within(self._woken, LEADER_CHECK_S):
+            self.wake()
+            self._hooks.ping()
+
+    def wake(self) -> None:
+        """End the rest. The member's silence counts from now."""
+        self.resting = False
+        self._woken.set()
+        if self.link is not None:
+            self.link.received_at, self.link.answered = asyncio.get_running_loop().time(), False
+
+    async def _check_silence(self, link: ClientLink, *, local: bool) -> None:
+        now = asyncio.get_running_loop().time
+        if link.answered and now() - link.received_at <= PING_S:
+            return
+        successor = None
+        if now() - link.received_at <= self.silence_s:
+            link.answered = False
+            self._hooks.ping()
+            if local and self._hooks.waiting() and self.silence_s == SILENCE_S and now() >= self._look_around_at:
+                self._look_around_at = now() + LEADER_CHECK_S
+                successor = await self._look_around()
+        if link.up and ((successor and not link.answered) or now() - link.received_at > self.silence_s):
+            self.silence_s = min(2 * self.silence_s, SILENCE_MAX_S)
+            log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
+            self._avoided, self._hint = self.endpoint, successor
+            link.close()
+
+    async def _look_around(self) -> tuple[str, int] | None:
+        """Read at another member. Returns the leader's endpoint, if the client should move there."""
+        ours = self.endpoint
+        for other in [endpoint for endpoint in self.endpoints if endpoint != ours]:
+            try:
+                with contextlib.closing(await self._dial(other)) as link:
+                    await self._hooks.ask(link, Op.REVISION, SILENCE_S)
+                    status = await self._hooks.ask(link, Op.STATUS, DIAL_TIMEOUT_S)
+            except TimeoutError:
+                break
+            except (OSError, StoreError, BadCertificate) as e:
+                log.debug('endpoint unreachable', endpoint=f'{other[0]}:{other[1]}', err=str(e))
+            else:
+                found = split_address(address) if (address := status['members'].get(status['leader'])) else None
+                return found if self._follow and found != ours and found in self.endpoints else None
+        return None
 
     async def _moved(self, link: ClientLink) -> bool:
         """Whether to look elsewhere: another member leads, or ours has known no leader twice in a row.

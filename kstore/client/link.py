@@ -22,6 +22,8 @@ class ClientLink(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self.received_at = self._loop.time()
         """Loop time of the last bytes from the server."""
+        self.answered = True
+        """Cleared by the connector when it expects bytes, and set by the next that arrive."""
         self.ready: asyncio.Future[Hello] = self._loop.create_future()
         self.lost: asyncio.Future[None] = self._loop.create_future()
         self.error = ''
@@ -37,7 +39,7 @@ class ClientLink(asyncio.Protocol):
         self._transport.write(Hello(Role.CLIENT, 0, 0).encode())
 
     def data_received(self, data: bytes) -> None:
-        self.received_at = self._loop.time()
+        self.received_at, self.answered = self._loop.time(), True
         try:
             for payload in self._reader.feed(data):
                 if self.ready.done():

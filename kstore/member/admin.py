@@ -124,6 +124,9 @@ class Admin:
                 raise Refused(f'{member} is no member')
             forget()  # it removed itself as leader, so its successor has to delete its address
             return
+        if not status.checked:
+            self._tickets.retry(ticket, uncertain=False)  # a ticket that waits ends the rest
+            return
         rest = [v for v in status.conf.voters if v != member]
         active = sum(v == self._node.config.id or status.peers[v].active for v in rest)
         if not rest or (member in status.conf.voters and active < len(rest) // 2 + 1):

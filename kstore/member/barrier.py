@@ -26,7 +26,7 @@ class ReadBarrier:
         self._timeout_s = timeout_s
         self._wake = wake
         self._loop = asyncio.get_running_loop()
-        self._scheduled = self._in_round = False
+        self._scheduled = self.in_round = False
         self.waiting: list[tuple[Passed, float]] = []
         """The readers that have no read round yet, with their deadlines."""
         self.failed = 0
@@ -34,8 +34,9 @@ class ReadBarrier:
     def read(self, ready: Passed) -> None:
         """Call `ready(None)` once the local state is up to date, or `ready(error)` at the deadline."""
         self.waiting.append((ready, self._now() + self._timeout_s))
-        self._wake()
-        if not self._scheduled and not self._in_round:
+        if self.in_round or not self._node.is_leader:  # the node itself watches over a round of the leader
+            self._wake()
+        if not self._scheduled and not self.in_round:
             self._scheduled = True
             self._loop.call_soon(self._start_round)
 
@@ -58,13 +59,13 @@ class ReadBarrier:
 
     def _start_round(self) -> None:
         self._scheduled = False
-        if self._in_round or not self.waiting:
+        if self.in_round or not self.waiting:
             return
-        self._in_round = True
+        self.in_round = True
         batch, self.waiting = self.waiting, []
 
         def done(result: Any) -> None:
-            self._in_round = False
+            self.in_round = False
             if not isinstance(result, int):  # no leader, or leadership moved: the next sweep asks again
                 self.waiting = batch + self.waiting
                 self._wake()

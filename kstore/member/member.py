@@ -13,10 +13,10 @@ from typing import Any, NoReturn
 
 import structlog
 
-from kcore.config import is_address, split_address
+from kcore.config import is_address, is_loopback, split_address
 from kcore.env import Env
 from kcore.network.tls import ClientTls
-from kcore.tasks import start_essential
+from kcore.tasks import set_within, start_essential
 from kstore import __version__
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
@@ -53,8 +53,8 @@ CONNECTIONS_MAX = 10_000
 """Open connections of clients and peers; one more is closed at once."""
 NEWCOMERS_MAX = 16
 """The most peers that are dialled although the log does not name them yet. Beyond that, the earliest is forgotten."""
-PROGRESS_S = 1.0
-"""Interval of progress notices to idle watches that asked for them."""
+PROGRESS_S, PROGRESS_REPEAT_S = 1.0, 10.0
+"""Interval of progress notices to idle watches that asked for them, and of notices that only repeat the revision."""
 
 
 class Member:
@@ -132,7 +132,12 @@ class Member:
         self.peers.on_up = self._peer_up
         self.peers.on_down = self._peer_down
         self.node.patient = lambda: not self.hub.watches
+        self.node.may_rest = self._may_rest
         self.node.on_leader_change(self._leader_changed)
+
+    def _may_rest(self) -> bool:
+        """Members of 0.2.0 know no rest. Between machines, a silent failure is too likely to be found late."""
+        return self.fsm.level > 1 and all(is_loopback(host) for host, _ in self.peers.addresses.values())
 
     async def run(self, tls: ClientTls = None) -> NoReturn:
         """Serve until cancelled. Raises an ExceptionGroup with `kcore.tasks.Died` when a part fails."""
@@ -338,5 +343,6 @@ class Member:
 
     async def _progress(self) -> NoReturn:
         while True:
+            await set_within(self.hub.unreported, PROGRESS_REPEAT_S - PROGRESS_S)
             await asyncio.sleep(PROGRESS_S)
             self.hub.progress()

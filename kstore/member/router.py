@@ -117,11 +117,13 @@ class Router:
     # -- deadlines -----------------------------------------------------------------------------------------------
 
     async def run(self) -> NoReturn:
-        """Sweep periodically while any request waits."""
+        """Sweep periodically while any request waits. It may wait for a leader that has failed during a rest."""
         while True:
             await self._pending.wait()
             await asyncio.sleep(SWEEP_S)
-            if not (self._tickets.waiting or self._forwarded or self._barrier.waiting):
+            if self._tickets.waiting or self._forwarded or self._barrier.waiting or self._barrier.in_round:
+                self._node.wake()
+            else:
                 self._pending.clear()
             self.sweep()
 

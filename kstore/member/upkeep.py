@@ -10,6 +10,7 @@ import structlog
 
 from kcore.buckets import Buckets
 from kcore.env import Clock, is_full
+from kcore.tasks import set_within
 from kstore.command import Action, Command
 from kstore.config import StoreConfig
 from kstore.errors import Refused
@@ -26,6 +27,10 @@ log = structlog.get_logger('kstore.member')
 COMPACT_CHECK_S = 10.0
 COMPACT_SAMPLES = 64
 """Points of (time, revision) remembered for compaction by age: revisions are kept up to 1/64 longer than asked."""
+FEW_ENTRIES, FEW_BYTES = 32, 128 * 1024
+"""Changes that are not worth a flush of their own, such as the leases of an idle cluster."""
+CALM_INTERVALS, LINGER_INTERVALS = 20, 80
+"""After the first number of intervals without a large flush, few changes wait for the second number."""
 
 
 class Flusher:
@@ -36,11 +41,15 @@ class Flusher:
         self._space = space
         self._clock = clock
         self._interval_s = interval_s
-        self._unflushed, self._flush_now = asyncio.Event(), asyncio.Event()
+        self.linger_s = LINGER_INTERVALS * interval_s
+        self._busy_at = clock.monotonic()
+        self._unflushed, self._worthwhile, self._flush_now = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._worthwhile.set()
+        """Clear only while few changes wait for more."""
         self._defrags: list[Respond] = []
         self.commits = Buckets(DISK_BUCKETS_S)
         """A histogram of the time that a flush takes."""
-        fsm.on_applied = self._unflushed.set
+        fsm.on_applied = self._applied
         fsm.on_full = self._flush_now.set
 
     def defragment(self, respond: Respond) -> None:
@@ -50,17 +59,35 @@ class Flusher:
 
     def _hurry(self) -> None:
         self._unflushed.set()
+        self._worthwhile.set()
         self._flush_now.set()
+
+    def _applied(self) -> None:
+        self._unflushed.set()
+        if not self._worthwhile.is_set() and not self._few(FEW_ENTRIES):
+            self._worthwhile.set()
+
+    def _few(self, entries: int) -> bool:
+        fsm = self._fsm
+        urgent = self._flush_now.is_set() or fsm.store.sweeping or self._space.alarms
+        return not urgent and fsm.applied_index - fsm.durable_index < entries and fsm.engine.pending_bytes < FEW_BYTES
+
+    async def _gather(self) -> None:
+        """Wait for more changes. A flush of one change costs a member as much as the rest of its write."""
+        calm = self._clock.monotonic() - self._busy_at > CALM_INTERVALS * self._interval_s
+        if calm and self.linger_s and self._few(FEW_ENTRIES):
+            self._worthwhile.clear()
+            await set_within(self._worthwhile, self.linger_s)
+            self._worthwhile.set()
+        await set_within(self._flush_now, self._interval_s)
+        if not self._few(2 * FEW_ENTRIES):
+            self._busy_at = self._clock.monotonic()
 
     async def run(self) -> NoReturn:
         self._unflushed.set()  # the last run may have left something to sweep
         while True:
             await self._unflushed.wait()
-            try:
-                async with asyncio.timeout(self._interval_s):
-                    await self._flush_now.wait()
-            except TimeoutError:
-                pass
+            await self._gather()
             self._unflushed.clear()
             self._flush_now.clear()
             if self._fsm.store.sweeping:

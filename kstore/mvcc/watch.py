@@ -15,6 +15,7 @@ segment tree, so a look-up takes logarithmic time, and overlapping ranges need l
 
 from __future__ import annotations
 
+import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -126,6 +127,10 @@ class Hub:
         self._ranges: dict[Feed, bytes] = {}
         """The feeds of more than one key, each with its end."""
         self._stale = False
+        self._reporting: dict[Feed, None] = {}
+        """The feeds that asked for progress notices."""
+        self.unreported = asyncio.Event()
+        """Set while one of them may not know the present revision."""
         self.published = store.revision
         """Everything up to this revision has been given to the feeds."""
         self.history_records = HISTORY_RECORDS
@@ -154,6 +159,9 @@ class Hub:
             else:
                 self._ranges[feed], self._stale = scope.end, True
         feed.listeners[listener] = None
+        if scope.flags & WatchFlag.PROGRESS:
+            self._reporting[feed] = None
+            self.unreported.set()
         return feed
 
     def leave(self, feed: Feed, listener: Listener) -> None:
@@ -161,6 +169,7 @@ class Hub:
         if feed.listeners:
             return
         del self._feeds[feed.scope]
+        self._reporting.pop(feed, None)
         if self._ranges.pop(feed, None) is not None:
             self._stale = True
         elif others := [other for other in self._exact.pop(feed.scope.key) if other is not feed]:
@@ -194,6 +203,8 @@ class Hub:
                     feed.pending.append(event)
                     feed.pending_bytes += len(event)
                     touched[feed] = None
+        if not self._reporting.keys() <= touched.keys():
+            self.unreported.set()
         for feed in touched:
             if not feed.resting:
                 self._send_and_rest(feed)
@@ -214,6 +225,7 @@ class Hub:
         for feed in tuple(self._feeds.values()):
             self._send(feed)
         served, self.published = self.published, self._store.revision
+        self.unreported.set()
         self.on_restart(served)
         return served
 
@@ -236,8 +248,9 @@ class Hub:
 
     def progress(self) -> None:
         """Send the current revision to the feeds that asked for progress and were idle since the last call."""
-        for feed in tuple(self._feeds.values()):
-            if feed.scope.flags & WatchFlag.PROGRESS and not feed.pending:
+        self.unreported.clear()
+        for feed in tuple(self._reporting):
+            if not feed.pending:
                 if feed.progress < self.published:
                     note = progress_frame(feed, self.published)
                     for listener in tuple(feed.listeners):

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import NamedTuple
 
-from kstore.raft import confchange, quorum, roles
+from kstore.raft import confchange, heartbeats, quorum, roles
 from kstore.raft.confchange import ConfChange
 from kstore.raft.errors import NotLeader, ProposalDropped
 from kstore.raft.leader import Leading
@@ -51,6 +51,13 @@ class RaftConfig:
     """Committed entry data handed out in one Ready."""
     thrifty: bool = False
     """Defer messages that no client waits for until `release`, and send fewer heartbeats while idle."""
+    entry_ticks: int = 8
+    """A leader that gets entries more often than this does not rest."""
+
+    @property
+    def rest_ticks(self) -> int:
+        """The pause between the heartbeats of a leader that rests."""
+        return 8 * self.election_ticks
 
     def __post_init__(self) -> None:
         if self.id == NO_ONE:
@@ -121,6 +128,16 @@ class _Open:
     snapshot: bool
 
 
+def _memberships(log: RaftLog, first: ConfState) -> list[tuple[int, ConfState]]:
+    """Rebuild the memberships from the changes that were applied before the restart."""
+    found = [(log.offset, first)]
+    if log.applied > log.offset:
+        for e in log.slice(log.first, log.applied, 1 << 62):
+            if e.kind == EntryKind.CONF_CHANGE:
+                found.append((e.index, confchange.apply(found[-1][1], ConfChange.decode(e.data))))
+    return found
+
+
 class RaftCore:
     """One member's Raft core. Not thread-safe; no call blocks. Invariant: `term` never decreases, one vote per term."""
 
@@ -132,19 +149,20 @@ class RaftCore:
         self.log.commit_to(max(stored.applied, min(stored.hard_state.commit, self.log.last)))
         self.log.applied = max(stored.applied, self.log.offset)
         self.term, self.vote = stored.hard_state.term, stored.hard_state.vote
-        self._confs = [(self.log.offset, stored.snapshot.conf)]
+        self._confs = _memberships(self.log, stored.snapshot.conf)
         """Memberships and the index from which each holds, back to the beginning of the log."""
-        self._replay_confs()
         self.role = Role.FOLLOWER
         self.leader = NO_ONE
         self.leading: Leading | None = None
         self.votes: dict[int, bool] = {}
         self.elapsed = 0
-        """Ticks since the leader's last message, or since this candidacy or quorum check began."""
+        """Ticks since the leader's last message, or since this candidacy or quorum check began; below 0 in a rest."""
         self.election_timeout = 0
         """Ticks of silence after which this member campaigns; drawn at random on each role change."""
         self.patient: Callable[[], bool] = lambda: False
         """Whether this member, as a follower, may learn of commits only from heartbeats."""
+        self.may_rest: Callable[[], bool] = lambda: False
+        """Whether this member, as the leader, may pause its heartbeats while idle."""
         self._rng = rng
         self._now: list[Message] = []
         self._durable: list[Message] = []
@@ -157,13 +175,6 @@ class RaftCore:
         self._open: deque[_Open] = deque()
         self._open_terms = 0
         self.draw_election_timeout()
-
-    def _replay_confs(self) -> None:
-        """Rebuild the memberships from the changes that were applied before the restart."""
-        if self.log.applied > self.log.offset:
-            for e in self.log.slice(self.log.first, self.log.applied, 1 << 62):
-                if e.kind == EntryKind.CONF_CHANGE:
-                    self._confs.append((e.index, confchange.apply(self.conf, ConfChange.decode(e.data))))
 
     @property
     def conf(self) -> ConfState:
@@ -192,6 +203,8 @@ class RaftCore:
         self._settled = False
         if m.to != self.id or m.frm == self.id:
             return
+        if m.type in roles.WAKING:
+            heartbeats.wake(self)
         if m.term > self.term and not roles.adopt_term(self, m):
             return
         if m.term < self.term:
@@ -250,6 +263,7 @@ class RaftCore:
         """
         if self.leading is None and self.leader != NO_ONE:
             self._settled = False
+            heartbeats.wake(self)
             self.leader = NO_ONE
             self.hasten()
 
@@ -383,6 +397,7 @@ class RaftCore:
 
     def post(self, m: Message) -> None:
         """Queue a message to be sent as soon as possible."""
+        self._settled = False
         self._now.append(m)
 
     def post_durable(self, m: Message) -> None:

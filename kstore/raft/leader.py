@@ -18,7 +18,8 @@ from kstore.raft import confchange, quorum
 from kstore.raft.appends import feed
 from kstore.raft.confchange import ConfChange
 from kstore.raft.errors import ConfChangeRefused, ProposalDropped
-from kstore.raft.messages import NO_ONE, PATIENT, Entry, EntryKind, Message, MessageType
+from kstore.raft.heartbeats import Heartbeats
+from kstore.raft.messages import NO_ONE, PATIENT, RESTING, Entry, EntryKind, Message, MessageType
 from kstore.raft.progress import Inflights, Progress, State
 from kstore.raft.standby import choose_standbys
 
@@ -52,7 +53,7 @@ class Leading:
         """The bytes proposed in this term and not yet committed."""
         self._conf_index = core.log.last
         """No membership change is proposed before the log is applied up to here, since it may hold one."""
-        self.until_heartbeat = core.config.heartbeat_ticks
+        self.heartbeats = Heartbeats(core, self)
         self._heartbeat_due = False
         self.deferred = False
         """Whether messages to a follower that serves watches are waiting for `release`."""
@@ -69,6 +70,7 @@ class Leading:
     def tick(self) -> bool:
         """Advance by one tick, and return whether there is work now. A leader without followers mostly has none."""
         core = self._core
+        self.heartbeats.tick()
         election_over = core.elapsed >= core.config.election_ticks
         if election_over:
             core.elapsed = 0
@@ -77,10 +79,8 @@ class Leading:
                 core.become_follower(core.term, NO_ONE)
                 return True
             self._retire_if_removed()
-        self.until_heartbeat -= 1
-        if self.until_heartbeat <= 0 or (election_over and core.config.thrifty):  # renews `Progress.active` at once
-            idle = core.config.thrifty and all(pr.match == core.log.last for pr in self.progress.values())
-            self.until_heartbeat = core.config.election_ticks // 3 if idle else core.config.heartbeat_ticks
+        if self.heartbeats.ticks_left <= 0 or (election_over and core.config.thrifty):  # renews `Progress.active`
+            self.heartbeats.plan()
             self._heartbeat_due = bool(self.progress)
             self.release()
         return election_over or self._heartbeat_due
@@ -119,6 +119,7 @@ class Leading:
         """Append an entry without checks: the leader's own entries, and those that `propose` has accepted."""
         core = self._core
         self._uncommitted += len(data)
+        self.heartbeats.wrote()
         index = core.log.last + 1
         core.log.append((Entry(core.term, index, int(kind), data),))
         return index, core.term
@@ -175,7 +176,8 @@ class Leading:
             if beat or (now and self._reads and pr.sent_round < self._round):
                 pr.sent_round = self._round
                 commit = min(pr.match, self._core.log.committed)
-                core.post(Message(MessageType.HEARTBEAT, i, core.id, self.term, commit=commit, seq=self._round))
+                hint, seq = RESTING * self.heartbeats.resting, self._round
+                core.post(Message(MessageType.HEARTBEAT, i, core.id, self.term, commit=commit, hint=hint, seq=seq))
             if due or eager or pr.state is not State.REPLICATE:
                 feed(core, i, pr, announce=announce or (due and not eager))
             elif now and pr.next <= log.last:
@@ -249,7 +251,7 @@ class Leading:
             self._maybe_hand_over(m.frm)
 
     def _heartbeat_answered(self, m: Message, pr: Progress) -> None:
-        pr.active = True
+        pr.active = pr.answered = True
         pr.waiting, pr.patient = False, m.hint == PATIENT
         if pr.match < self._core.log.last:
             pr.nudge = True
@@ -307,6 +309,7 @@ class Leading:
         if target == self.transferee:
             return
         self.transferee = target
+        self.heartbeats.wake()
         self._core.elapsed = 0
         self._maybe_hand_over(target)
 

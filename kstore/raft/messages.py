@@ -17,6 +17,8 @@ NOTICE = 1
 """The `hint` of an append that only announces a commit. It needs no answer, but older members send one."""
 PATIENT = 1
 """The `hint` of a heartbeat's answer from a member without watches. Older members neither send nor read it."""
+RESTING = 1
+"""The `hint` of a heartbeat after which the leader rests: see `kstore.raft.heartbeats`."""
 
 
 class EntryKind(IntEnum):
@@ -106,6 +108,8 @@ class MessageType(IntEnum):
     TIMEOUT_NOW = 12
     READ_INDEX = 13
     READ_INDEX_RESP = 14
+    WAKE = 15
+    """A follower ends the rest of the cluster."""
 
 
 class Message(NamedTuple):
@@ -122,7 +126,7 @@ class Message(NamedTuple):
     commit: int = 0
     reject: bool = False
     hint: int = 0
-    """Rejected append: where the follower suggests to look next. Transfer: the wished leader. Also NOTICE, PATIENT."""
+    """Rejected append: where the follower suggests to look next. Transfer: the wished leader. Or a flag above."""
     seq: int = 0
     """Heartbeats: number of the newest read round, echoed by the follower."""
     entries: tuple[Entry, ...] = ()

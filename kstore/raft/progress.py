@@ -63,6 +63,7 @@ class Progress:
     __slots__ = (
         'acked_round',
         'active',
+        'answered',
         'due',
         'inflights',
         'match',
@@ -89,6 +90,8 @@ class Progress:
         """Whether to send even an empty append, to detect a lost one: the follower answered a heartbeat but lags."""
         self.active = False
         """The follower has responded since the last quorum check."""
+        self.answered = False
+        """The follower has answered a heartbeat since the last regular one."""
         self.snapshot = 0
         """In the snapshot state, the index to which the snapshot brings the follower."""
         self.sent_commit = 0

@@ -21,7 +21,7 @@ from kcore.env import Env
 from kstore.raft.confchange import ConfChange
 from kstore.raft.core import RaftConfig, RaftCore, Ready, Stored
 from kstore.raft.errors import LeadershipLost, LogFull, ProposalDropped, RaftError, ReadDropped
-from kstore.raft.messages import NO_ONE, Message
+from kstore.raft.messages import NO_ONE, Message, MessageType
 from kstore.replication.applier import Applier
 from kstore.replication.logwriter import LogWriter, cut_point
 from kstore.replication.ports import Done, Fsm, NodeConfig, NodeStatus, PeerStatus, Transport
@@ -46,10 +46,7 @@ class Node:
     def __init__(
         self, config: NodeConfig, env: Env, fsm: Fsm, transport: Transport, tracer: Tracer | None = None
     ) -> None:
-        """Build the node, without opening files; `run` does that.
-
-        Raises ValueError for an inconsistent configuration.
-        """
+        """Build the node; only `run` opens files. Raises ValueError for an inconsistent configuration."""
         self.config = config
         self._raft_config = RaftConfig(config.id, config.election_ticks, config.heartbeat_ticks, thrifty=True)
         self._rng = env.rng
@@ -62,6 +59,7 @@ class Node:
         self._reads = Reads(self._raft_config, env.rng)
         self.patient: Callable[[], bool] = lambda: False
         """Whether this member may learn of commits only from heartbeats (`RaftCore.patient`). Set it before `run`."""
+        self.may_rest: Callable[[], bool] = lambda: False
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
@@ -94,7 +92,7 @@ class Node:
             core = self._core = RaftCore(self._raft_config, await self.recover(), self._rng)
             self._stored = None
             self._applier.term = self._first_term = core.term
-            core.patient = self.patient
+            core.patient, core.may_rest = self.patient, self.may_rest
             self._timers = Timers(core, self.config.tick_s, lambda: self._tick(core), self._iterate)
             self._timers.arm()
             async with asyncio.TaskGroup() as group:
@@ -231,9 +229,9 @@ class Node:
         Works on every member. `done` may get ReadDropped instead: ask again. One round of heartbeats serves all reads
         that wait.
         """
-        if self._core is None:
+        if self._core is None or self._timers is None:
             done(ReadDropped('this member is not running'))
-        elif self._reads.add(done):
+        elif self._reads.add(done, self._timers.uncounted()):
             self._schedule()
 
     def propose_conf_change(self, change: ConfChange, done: Done) -> None:
@@ -255,17 +253,22 @@ class Node:
 
     # -- leadership ----------------------------------------------------------------------------------------------
 
+    def wake(self) -> None:
+        """End the rest of the cluster (see `kstore.raft.heartbeats`), because a member may have failed."""
+        self.receive(Message(MessageType.WAKE, self.config.id, NO_ONE, 0))
+
     def peer_lost(self, peer: int) -> None:
         """Report that the connection to `peer` broke. If it was the leader, an election may start early."""
         if self._core is not None and self._timers is not None and self._core.leader == peer:
             self._timers.catch_up()
             self._core.forget_leader()
-            self._schedule()
+        self.wake()
 
     def peer_found(self) -> None:
         """Report that a link came up, so that members which start together need not wait a whole timeout to elect."""
         if self._core is not None and self._core.leader == NO_ONE and self._core.term == self._first_term:
             self._core.hasten()
+        self.wake()
 
     def transfer_leader(self, target: int) -> None:
         """Ask that `target` lead. Raises NotLeader when no leader is known; ProposalDropped for an unfit target."""
@@ -353,6 +356,7 @@ def _status(core: RaftCore, applied: int, writer: LogWriter) -> NodeStatus:
         first=core.log.first,
         conf=core.conf,
         peers=peers,
+        checked=core.leading is None or core.leading.heartbeats.checked,
         log_full=writer.disk_full,
         log_crowded=writer.wal.crowded,
     )

@@ -38,13 +38,13 @@ class Reads:
         """Rounds waiting for the state machine, by index."""
         self._count = 0
 
-    def add(self, done: Done) -> bool:
-        """Queue a read. Returns False if it was refused at once."""
+    def add(self, done: Done, uncounted: int) -> bool:
+        """Queue a read. Returns False if it was refused at once. `uncounted` ticks have passed since the last."""
         if self._count >= READS_MAX:
             done(ReadDropped('too many reads are waiting'))
             return False
         self._count += 1
-        self._waiting.append((self._now, done))
+        self._waiting.append((self._now + uncounted, done))
         return True
 
     def ask(self, core: RaftCore) -> bool:

@@ -15,7 +15,7 @@ from kstore.raft import roles
 from kstore.raft.core import RaftCore
 
 DEFER_S = 0.002
-"""Longest delay of a message to a follower that serves watches."""
+"""Longest delay of a message to a follower that serves watches. The first commit in this time is sent at once."""
 STALL_S = 0.01
 """Time without progress after which the leader turns to its standbys."""
 
@@ -35,9 +35,14 @@ class Timers:
         self._planned = 0
         """The ticks from `_counted_at` until the timer fires."""
         self._ticker: asyncio.TimerHandle | None = None
-        self._releaser: asyncio.TimerHandle | None = None
+        self._releaser: asyncio.Handle | None = None
+        self._hurried_at = 0.0
         self._stall: asyncio.TimerHandle | None = None
         self._awaited: tuple[int, int] | None = None
+
+    def uncounted(self) -> int:
+        """The ticks that the next `catch_up` will count."""
+        return min(int((self._loop.time() - self._counted_at) / self._tick_s), self._planned)
 
     def catch_up(self) -> None:
         if passed := int((self._loop.time() - self._counted_at) / self._tick_s):
@@ -51,14 +56,23 @@ class Timers:
                 self._ticker.cancel()
             due = self._counted_at + slack * self._tick_s
             self._ticker = self._loop.call_at(due, self._ticked, context=self._context)
-        if self._releaser is None and core.leading is not None and core.leading.deferred:
-            self._releaser = self._loop.call_later(DEFER_S, self._release, context=self._context)
         awaited = None if core.leading is None else core.leading.awaited
+        if core.leading is not None and core.leading.deferred:
+            self._plan_release(committed=awaited is None)
         if awaited != self._awaited:
             self._awaited = awaited
             if self._stall is not None:
                 self._stall.cancel()
             self._stall = self._loop.call_later(STALL_S, self._stalled, context=self._context) if awaited else None
+
+    def _plan_release(self, *, committed: bool) -> None:
+        if committed and (now := self._loop.time()) >= self._hurried_at + DEFER_S:
+            self._hurried_at = now
+            if self._releaser is not None:
+                self._releaser.cancel()
+            self._releaser = self._loop.call_soon(self._release, context=self._context)
+        elif self._releaser is None:
+            self._releaser = self._loop.call_later(DEFER_S, self._release, context=self._context)
 
     def close(self) -> None:
         for timer in (self._ticker, self._releaser, self._stall):
@@ -81,5 +95,8 @@ class Timers:
         self._iterate()
 
     def _stalled(self) -> None:
+        self.catch_up()
         self._core.release(patient=True)
+        if self._core.leading is not None:
+            self._core.leading.heartbeats.interrupt()
         self._iterate()

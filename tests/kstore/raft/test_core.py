@@ -120,7 +120,7 @@ def test_extreme_numbers_in_a_well_formed_message_never_crash_a_follower(
         c.advance()
 
 
-@pytest.mark.parametrize(('conf', 'wake_ups'), [(ConfState((1,)), 2), (ConfState((1,), (), (2,)), 48)])
+@pytest.mark.parametrize(('conf', 'wake_ups'), [(ConfState((1,)), 1), (ConfState((1,), (), (2,)), 96)])
 def test_a_leader_sleeps_until_its_next_heartbeat(conf: ConfState, wake_ups: int) -> None:
     c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
     assert slack(c) == 1, 'it does not lead yet'
@@ -133,7 +133,7 @@ def test_a_leader_sleeps_until_its_next_heartbeat(conf: ConfState, wake_ups: int
             c.tick()
             slept += 1
         settle(c)
-    assert slept == 96
+    assert slept == 192
 
 
 def test_a_false_alarm_about_the_leader_does_not_shorten_later_timeouts() -> None:

@@ -79,11 +79,17 @@ class Machine:
 class StoreWorld:
     """The members, clients and faults of one seed; every choice is drawn here."""
 
-    def __init__(self, seed: int, *, members: int = 0, faults: tuple[str, ...] | None = None) -> None:
+    def __init__(
+        self, seed: int, *, members: int = 0, faults: tuple[str, ...] | None = None, local: bool = False
+    ) -> None:
         self.world = World(seed)
         self.rng = rng = random.Random(f'store {seed}')
         count = members or rng.choice([1, 3, 3, 3, 3, 5])
-        self.machines = [Machine(i, self.world.host(f'10.0.0.{i}')) for i in range(1, count + 1)]
+        self.sleepy = seed % 11 in (4, 5, 6) and faults is None
+        """Whether the members rest at every chance, however busy the clients are."""
+        self.local = local or self.sleepy
+        network = '127.0.0' if self.local else '10.0.0'
+        self.machines = [Machine(i, self.world.host(f'{network}.{i}')) for i in range(1, count + 1)]
         self.faults = rng.sample(FAULTS, MIX) if faults is None else list(faults)
         self.history = History()
         self.ledger = Ledger(self.history.now, self.world.clock.monotonic)
@@ -153,6 +159,10 @@ class StoreWorld:
         env.disk.mkdir(config.data_dir)
         member = Member(config, env, Engine(MemoryBackend(machine.image)))
         member.node.config = replace(member.node.config, log_keep_entries=machine.keep_entries)
+        if self.sleepy:
+            member.node._raft_config = replace(member.node._raft_config, entry_ticks=0)
+        if not self.local:
+            member.flusher.linger_s = 0.0  # so that logs are cut often
         member.fsm.chunk_bytes = self.chunk_bytes
         member.hub.history_records = self.history_records
         if self.rest_s:

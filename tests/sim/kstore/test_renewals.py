@@ -41,7 +41,7 @@ async def replace_unnoticed(store: Any, leader: Any) -> Any:
     node = successor.member.node
     term = node.term
     leader.member.node.transfer_leader(successor.id)
-    while node.term == term:  # noqa: ASYNC110 — a message takes longer than a step
+    while node.term == term:  # a message takes longer than a step
         await asyncio.sleep(0.00005)
     store.isolate(leader)
     await node_leads(successor)
