@@ -85,7 +85,7 @@ class _Write(NamedTuple):
 
 
 _Key = tuple[str, ...]
-"""A key of the correlator's caches. It begins with the uid of the object."""
+"""A key of the correlator's caches. It begins with the uid of the object, or else with its `_named`."""
 V = TypeVar('V')
 
 
@@ -154,7 +154,8 @@ class Correlator:
 
     def _object_key(self, fact: Fact) -> _Key:
         ref = fact.involved
-        return tuple(str(ref.get(k) or '') for k in ('uid', 'kind', 'namespace', 'name', 'apiVersion'))
+        rest = (str(ref.get(k) or '') for k in ('kind', 'namespace', 'name', 'apiVersion'))
+        return str(ref.get('uid') or _named(ref)), *rest
 
     def _allowed(self, fact: Fact, now: float) -> bool:
         """Whether the object's token bucket allows another event.
@@ -216,6 +217,11 @@ def reference(obj: Obj) -> Obj:
     return {k: v for k, v in pairs.items() if v}
 
 
+def _named(ref: Obj) -> str:
+    """Stands for the uid of an object whose Events give only its name."""
+    return f'{ref.get("kind")}/{ref.get("namespace")}/{ref.get("name")}'
+
+
 class Pace:
     """A token bucket of `burst` events that refills at `per_s`, where 0 means no limit. Pure."""
 
@@ -256,6 +262,8 @@ class EventRecorder:
         """What is being sent: the facts of one object in each."""
         self._interrupted: deque[deque[_Write]] = deque()
         """What cancelled senders have left for the flush."""
+        self._deleted: deque[str] = deque(maxlen=2 * queue_max)
+        """Objects to forget again, because facts that were waiting at their deletion may bring them back."""
         self._wake = asyncio.Event()
         self.dropped = 0
         """Events lost to the limits."""
@@ -281,8 +289,13 @@ class EventRecorder:
 
         Without it, deleted objects take memory until the caches are full.
         """
-        if old is not None and new is None:
-            self._correlator.forget_object(uid_of(old))
+        if old is None or new is not None:
+            return
+        for identity in (uid_of(old), _named(reference(old))):
+            self._correlator.forget_object(identity)
+            if self._queue or self._objects:
+                self._deleted.append(identity)
+                self._wake.set()
 
     async def run(self) -> NoReturn:
         """Send what is recorded, in groups, for ever. Cancelled, it first sends what waits, for FLUSH_S at most."""
@@ -308,9 +321,13 @@ class EventRecorder:
         self._wake.clear()
         self._objects.extend(self._by_object())
         self._queue.clear()
+        deleted = [*self._deleted]
+        self._deleted.clear()
         async with asyncio.TaskGroup() as group:
             for n in range(min(SENDERS, len(self._objects) + len(self._interrupted))):
                 start(group, f'event sender {n}', self._send_all())
+        for identity in deleted:
+            self._correlator.forget_object(identity)
 
     def _by_object(self) -> Iterable[deque[Fact]]:
         found: dict[str, deque[Fact]] = {}

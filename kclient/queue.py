@@ -96,6 +96,11 @@ class Delays(Generic[K]):
         self._due[key] = at
         self._serial += 1
         heapq.heappush(self._heap, (at, self._serial, key))
+        if len(self._heap) > 2 * len(self._due):  # superseded times would stay until they are due
+            valid = {
+                entry[2]: entry for entry in sorted(self._heap, reverse=True) if self._due.get(entry[2]) == entry[0]
+            }
+            self._heap = sorted(valid.values())
 
     def next_at(self) -> float | None:
         while self._heap and self._due.get(self._heap[0][2]) != self._heap[0][0]:

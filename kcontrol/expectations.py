@@ -51,6 +51,10 @@ class Expectations:
         """Drop the expectations of an owner that was deleted."""
         del self._expected[owner]
 
+    def forget_write(self, owner: str) -> None:
+        """Stop waiting for the last write to an owner that was deleted."""
+        self._written.pop(owner, None)
+
     def created(self, owner: str, obj: Obj, now: float) -> None:
         """Note an object as the server returned it, after a create or a patch."""
         meta = obj['metadata']

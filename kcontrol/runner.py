@@ -29,7 +29,7 @@ from kcontrol.triggers import Triggers, trigger_of
 from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, key_of
 from kcore.tasks import start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol')
@@ -283,8 +283,13 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
         if keys is not no_keys:
             ctx.informer(resource).on_change(changed)
 
+    def forget_deleted(old: Obj | None, new: Obj | None) -> None:
+        if old is not None and new is None:  # its key may never be reconciled again
+            ctx.recorder.forget_deleted(old, new)
+            ctx.expectations.forget_write(key_of(old))
+
     follow(declared.primary, declared.concerns)
-    ctx.informer(declared.primary).on_change(ctx.recorder.forget_deleted)
+    ctx.informer(declared.primary).on_change(forget_deleted)
     for resource in declared.owns:
         follow(resource, controller_keys(declared.primary))
     for watching in declared.watches:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, datetime
 
+import pytest
+
 from kclient.api import Client
 from kclient.events import (
     BURST,
@@ -212,3 +214,16 @@ async def test_repetitions_that_wait_together_are_one_write(api, env):
             await asyncio.gather(task, return_exceptions=True)
     assert [answer.call.method for answer in heard] == ['POST', 'POST', 'PATCH', 'PATCH']
     assert {event['message']: event['count'] for event in api.all('events')} == {'a': 6, 'b': 2}
+
+
+@pytest.mark.parametrize('uid', ['1', None])
+async def test_a_deleted_object_is_forgotten_although_its_event_was_waiting_or_has_no_uid(api, client, env, uid):
+    recorder = EventRecorder(client, env, 'me')
+    for _ in range(2):
+        task = asyncio.ensure_future(recorder.run())
+        await asyncio.sleep(0)
+        recorder.event(POD | {'metadata': POD['metadata'] | {'uid': uid}}, 'Normal', 'Why', 'x')
+        recorder.forget_deleted(POD, None)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+    assert [event['count'] for event in api.all('events')] == [1, 1]

@@ -131,3 +131,14 @@ async def test_retries_after_conflicts_do_not_use_the_shared_rate_limit(env):
         queue.add_rate_limited(key, shared=False)
     async with asyncio.timeout(5):
         assert len({await queue.get() for _ in range(2000)}) == 2000
+
+
+def test_superseded_delays_do_not_pile_up():
+    delays: Delays[str] = Delays()
+    delays.add('other', 5000)
+    for now in range(100):
+        delays.add('a', now + 86_400)
+        delays.add('a', now)
+        assert delays.due(now) == ['a']
+    assert len(delays._heap) <= 4
+    assert delays.due(10**6) == ['other']

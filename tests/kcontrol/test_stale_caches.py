@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
-from kcore.meta.gvk import NODES
+from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import condition_is
+from kcore.meta.times import format_time
 from kctl.testing import Cluster
 from tests.support.plane import Nodes, run_virtually
 
@@ -45,3 +46,24 @@ def test_a_node_does_not_count_as_silent_while_only_the_cache_lacks_its_heartbea
         assert condition_is(await plane.admin.get(NODES, 'a'), 'Ready', ready)
 
     run_virtually(scenario, kubernetes=release)
+
+
+def test_a_controller_forgets_its_last_write_to_a_deleted_object_that_it_never_reconciles_again():
+    async def scenario(plane):
+        ((_, c),) = (await plane.controllers('stalepoddisruption'))._running
+        await plane.controllers('serviceaccount')
+        await asyncio.sleep(1)
+        spec = {'containers': [{'name': 'c', 'image': 'x'}]}
+        await plane.admin.create(PODS, {'metadata': {'name': 'p', 'namespace': 'default'}, 'spec': spec})
+        since = format_time(plane.env.clock.wall())
+        marked = {
+            'status': {'conditions': [{'type': 'DisruptionTarget', 'status': 'True', 'lastTransitionTime': since}]}
+        }
+        await plane.admin.patch(PODS, 'p', marked, 'default', subresource='status')
+        await asyncio.sleep(180)
+        assert c.expectations._written
+        await plane.admin.delete(PODS, 'p', 'default')
+        await asyncio.sleep(1)
+        assert not c.expectations._written
+
+    run_virtually(scenario)
