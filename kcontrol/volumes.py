@@ -22,14 +22,13 @@ from kcore.meta.objects import (
     spec_of,
     uid_of,
 )
-from kcore.meta.selectors import from_label_selector
+from kcore.meta.selectors import EVERYTHING, LabelSelector, from_label_selector
 
 COMPLETED = 'pv.kubernetes.io/bind-completed'
 BY_CONTROLLER = 'pv.kubernetes.io/bound-by-controller'
 SELECTED_NODE = 'volume.kubernetes.io/selected-node'
 CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
 ATTRIBUTES, CURRENT_ATTRIBUTES = 'volumeAttributesClassName', 'currentVolumeAttributesClassName'
-FREE = ''
 DELAYED = 'WaitForFirstConsumer'
 """The binding mode of classes whose claims are bound with the placement of a pod."""
 
@@ -54,7 +53,7 @@ def by_used_claim(pod: Obj) -> list[str]:
 
 
 def by_reservation(volume: Obj) -> Iterable[str]:
-    """Index function of volumes: the key of their claim, or FREE."""
+    """Index function of volumes: the key of their claim; empty without one."""
     return (claim_key(volume),)
 
 
@@ -85,14 +84,14 @@ def _unsuited(spec: Obj, wanted: Obj) -> str:
     """Why a volume's spec cannot serve a claim's, even if it is reserved for that claim; empty if it can."""
     if (spec.get(ATTRIBUTES) or '') != (wanted.get(ATTRIBUTES) or ''):
         return 'volumeAttributesClassName does not match'
-    if _mode(spec) != _mode(wanted):
+    if mode_of(spec) != mode_of(wanted):
         return 'incompatible volumeMode'
     if not set(wanted.get('accessModes') or ()) <= set(spec.get('accessModes') or ()):
         return 'incompatible accessMode'
     return ''
 
 
-def _mode(spec: Obj) -> str:
+def mode_of(spec: Obj) -> str:
     return str(spec.get('volumeMode') or 'Filesystem')
 
 
@@ -114,15 +113,20 @@ def reserved_for(claim: Obj, volumes: Iterable[Obj]) -> Obj | None:
     return None
 
 
+def is_free(volume: Obj) -> bool:
+    phase = get_path(volume, 'status.phase')
+    return get_path(volume, 'spec.claimRef') is None and phase in (None, 'Pending', 'Available')
+
+
+def selector_of(claim: Obj) -> LabelSelector:
+    selector = get_path(claim, 'spec.selector')
+    return EVERYTHING if selector is None else from_label_selector(selector)
+
+
 def matches(claim: Obj, volumes: Iterable[Obj]) -> list[Obj]:
     """The free volumes that fit, best first: those that offer the least beyond the access modes asked for, by size."""
-    selector = get_path(claim, 'spec.selector')
-    chosen = from_label_selector(selector) if selector is not None else None
-    free = (
-        v for v in volumes
-        if get_path(v, 'spec.claimRef') is None and get_path(v, 'status.phase') in (None, 'Pending', 'Available')
-        and not mismatch(v, claim) and (chosen is None or chosen.matches(labels_of(v)))
-    )  # fmt: skip
+    selector = selector_of(claim)
+    free = (v for v in volumes if is_free(v) and not mismatch(v, claim) and selector.matches(labels_of(v)))
     return sorted(free, key=lambda v: (len(v['spec'].get('accessModes') or ()), size_of(v), name_of(v)))
 
 

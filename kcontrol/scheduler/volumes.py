@@ -8,24 +8,23 @@ Source: pkg/scheduler/framework/plugins/volumebinding/binder.go, volume_binding.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 
 from kclient.store import Store
+from kcontrol.freevolumes import FreeVolumes, Search
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.terms import Labels
 from kcontrol.volumes import (
     COMPLETED,
     DELAYED,
-    FREE,
     SELECTED_NODE,
     admits,
     allows,
     asked_of,
     by_reservation,
     class_of,
-    matches,
     reserved_for,
 )
 from kcore.contracts.localvolumes import STORE, store_of
@@ -64,11 +63,18 @@ class Delayed:
     claim: Obj
     node: str
     """The node for which the claim's volume is already being provisioned; empty if there is none."""
-    candidates: Sequence[Obj]
-    """The volumes that would do, best first, wherever they are."""
+    reserved: Obj | None
+    """The volume that is reserved or chosen for the claim. No other will do then."""
+    free: Search
     storage: Obj
     rooms: Sequence[Obj] | None
     """The CSIStorageCapacities in which it has room; None when capacity is not tracked."""
+
+    def volume_on(self, node: NodeInfo, taken: Container[str]) -> Obj | None:
+        """The best existing volume that `node` can reach, apart from those named in `taken`."""
+        if (volume := self.reserved) is None:
+            return self.free.best(node.name, node.labels, taken)
+        return volume if name_of(volume) not in taken and admits(volume, node.name, node.labels) else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,11 +95,9 @@ class Needs:
         bind: list[tuple[Obj, Obj]] = []
         provision: list[Obj] = []
         for one in self.delayed:
-            taken = {name_of(v) for v, _ in bind}
-            free = (v for v in one.candidates if name_of(v) not in taken and admits(v, node.name, node.labels))
             if one.node and one.node != node.name:
                 return BIND_CONFLICT
-            if not one.node and (found := next(free, None)) is not None:
+            if not one.node and (found := one.volume_on(node, {name_of(v) for v, _ in bind})) is not None:
                 bind.append((found, one.claim))
             elif not _can_be_made(one, node.labels):
                 return BIND_CONFLICT
@@ -135,17 +139,45 @@ def _reaches(room: Obj, labels: Labels) -> bool:
     return topology is not None and from_label_selector(topology).matches(labels)
 
 
+class _VolumeStore(Store):
+    """PersistentVolumes, with an index of those that are free and that no choice has taken."""
+
+    def __init__(self) -> None:
+        super().__init__({'claim': by_reservation})
+        self.free = FreeVolumes()
+        self._taken = Counter[str]()
+
+    def put(self, obj: Obj) -> Obj | None:
+        old = super().put(obj)
+        self._index(name_of(obj))
+        return old
+
+    def remove(self, key: str) -> Obj | None:
+        old = super().remove(key)
+        self._index(key)
+        return old
+
+    def take(self, choice: Choice, step: int) -> None:
+        """Count the volumes of a choice that is made (`step` 1) or forgotten (-1)."""
+        for name in (name_of(volume) for volume, _ in choice.bind):
+            self._taken[name] += step
+            if not self._taken[name]:
+                del self._taken[name]
+            self._index(name)
+
+    def _index(self, name: str) -> None:
+        self.free.put(name, None if name in self._taken else self.get(name))
+
+
 class Volumes:
     """What the informers show, and what was chosen for pods that are not bound yet."""
 
     def __init__(self) -> None:
         self.claims, self.classes, self.drivers, self.capacities, self.csi_nodes = (Store({}) for _ in range(5))
-        self.volumes = Store({'claim': by_reservation})
+        self.volumes = _VolumeStore()
         self.attachments = Store({'node': lambda attachment: (attachment['spec']['nodeName'],)})
         self._chosen: dict[str, dict[str, Choice]] = {}
         """The choices for pods that are not bound yet, by the key of each of their claims and then by the pod's uid."""
-        self._taken: Counter[str] = Counter()
-        """The names of the volumes that the choices in `_chosen` have taken."""
 
     def obstacle(self, pod: PodInfo) -> str:
         """Why no node whatever will do; empty when that depends on the node."""
@@ -176,7 +208,7 @@ class Volumes:
     def choose(self, pod: PodInfo, choice: Choice) -> None:
         for key in _claim_keys(pod):
             self._chosen.setdefault(key, {})[pod.uid] = choice
-        self._taken.update(name_of(volume) for volume, _ in choice.bind)
+        self.volumes.take(choice, 1)
 
     def forget(self, pod: PodInfo) -> None:
         """Forget the volume choices that `choose` recorded for the pod."""
@@ -184,10 +216,7 @@ class Volumes:
             choice = self._chosen[key].pop(pod.uid)
             if not self._chosen[key]:
                 del self._chosen[key]
-        for name in (name_of(volume) for volume, _ in choice.bind):
-            self._taken[name] -= 1
-            if not self._taken[name]:
-                del self._taken[name]
+        self.volumes.take(choice, -1)
 
     def choices_with(self, claim: Obj) -> dict[str, Choice]:
         """The choices of the pods that use the claim, by uid."""
@@ -213,20 +242,15 @@ class Volumes:
 
     def _delayed(self, claim: Obj) -> Delayed:
         storage = self.classes.get(class_of(claim)) or {}
-        node, candidates = annotations_of(claim).get(SELECTED_NODE) or '', self._candidates(claim)
+        node = annotations_of(claim).get(SELECTED_NODE) or ''
+        reserved = reserved_for(claim, self.volumes.by_index('claim', key_of(claim)))
         for choice in self.choices_with(claim).values():
             for volume, other in choice.bind:
                 if uid_of(other) == uid_of(claim):
-                    candidates = [volume]
+                    reserved = volume
             if choice.provisions(claim):
                 node = choice.node
-        return Delayed(claim, node, candidates, storage, self._rooms(claim, storage))
-
-    def _candidates(self, claim: Obj) -> list[Obj]:
-        reserved = reserved_for(claim, self.volumes.by_index('claim', key_of(claim)))
-        if reserved is not None:
-            return [reserved]
-        return matches(claim, (v for v in self.volumes.by_index('claim', FREE) if name_of(v) not in self._taken))
+        return Delayed(claim, node, reserved, self.volumes.free.search(claim), storage, self._rooms(claim, storage))
 
     def _rooms(self, claim: Obj, storage: Obj) -> list[Obj] | None:
         driver = self.drivers.get(str(storage.get('provisioner')))

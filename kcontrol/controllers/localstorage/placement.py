@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, data_of_claim, data_of_snapshot
-from kcontrol.controllers.localstorage.stores import Refusal, capacity, taken
+from kcontrol.controllers.localstorage.stores import Refusal, capacity, usage
 from kcontrol.volumes import allows, asked_of
-from kcore.contracts.localvolumes import LOCALVOLUMES, shown, store_of_node
+from kcore.contracts.localvolumes import shown, store_of_node
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_of, spec_of
 
@@ -41,15 +39,8 @@ def source_of(c: Ctx, claim: Obj) -> Obj | None:
     return source
 
 
-def promised(c: Ctx) -> dict[str, tuple[str, int]]:
-    """The store and size of each LocalVolume that this controller has written and the cache may not show yet."""
-    known: dict[str, tuple[str, int]] = c.state.setdefault('promised', {})
-    return known
-
-
 def check_room(c: Ctx, store: str, name: str, size: int) -> None:
-    sizes = taken(c, store) | {other: n for other, (where, n) in promised(c).items() if where == store}
-    total, others = capacity(c, store), sum(sizes.values()) - sizes.get(name, 0)
+    total, others = capacity(c, store), usage(c).others(store, name)
     if others + size > total:
         raise Refusal(
             f'{shown(size)} do not fit into the volume store: other volumes have {shown(others)} of its '
@@ -63,7 +54,7 @@ def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, st
     if selected:
         nodes = [node] if (node := c.get(NODES, selected)) else []
     else:
-        counts = Counter(v['spec']['nodeName'] for v in c.list(LOCALVOLUMES))
+        counts = usage(c).on_node
         nodes = [n for n in c.list(NODES) if condition_is(n, 'Ready') and allows(storage, labels_of(n))]
         nodes.sort(key=lambda n: (bool(spec_of(n).get('taints')), counts[name_of(n)], name_of(n)))
     what = "the volume store of the claim's data source" if store else 'a volume store'

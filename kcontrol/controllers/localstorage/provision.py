@@ -23,21 +23,21 @@ from kcontrol.controllers.localstorage.stores import (
     is_ready,
     order,
     set_finalizer,
+    usage,
 )
 from kcontrol.controllers.volumebinder.plan import PROVISIONED_BY, PROVISIONER, needs_growth
+from kcontrol.derived import derived
+from kcontrol.freevolumes import FreeVolumes
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.scheduler.nodeinfo import HOSTNAME
 from kcontrol.volumes import (
     ATTRIBUTES,
     DELAYED,
-    FREE,
     SELECTED_NODE,
     asked_of,
-    by_reservation,
     by_used_claim,
     claim_ref,
     class_of,
-    matches,
     size_of,
 )
 from kcore.contracts.localvolumes import (
@@ -93,8 +93,6 @@ def _waiting_claims(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]
 async def reconcile(c: Ctx, name: str) -> Result | None:
     """Reconcile one provisioned volume. There is one worker, so that two claims cannot count on the same free space."""
     volume, local = c.get(PERSISTENTVOLUMES, name), c.get(LOCALVOLUMES, name)
-    if local is not None and placement.promised(c).get(name, ('', 0))[1] <= local['spec']['size']:
-        placement.promised(c).pop(name, None)
     if volume is not None:
         return await _keep(c, volume, local) if store_of(volume) else None
     claims = c.indexed(PERSISTENTVOLUMECLAIMS, _new_name, name)
@@ -112,7 +110,7 @@ async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result
     storage = c.get(STORAGECLASSES, class_of(claim))
     if storage is None or storage.get('provisioner') != DRIVER:
         return None
-    if PROVISIONER not in annotations_of(claim) and matches(claim, c.indexed(PERSISTENTVOLUMES, by_reservation, FREE)):
+    if PROVISIONER not in annotations_of(claim) and derived(c, PERSISTENTVOLUMES, FreeVolumes).search(claim).best():
         return None  # it can bind to an existing volume
     try:
         if local is None:
@@ -151,7 +149,7 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
     if annotations_of(claim).get(PROVISIONER) == DRIVER and (selected or storage.get('volumeBindingMode') != DELAYED):
         store = store_of_node(node)
         await order(c, name, store, name_of(node), new=True, size=size, owner=key_of(claim), source=name_of(source))
-        placement.promised(c)[name] = store, size
+        usage(c).promise(name, store, size)
 
 
 async def _create_volume(c: Ctx, claim: Obj, storage: Obj, local: Obj) -> None:
@@ -235,7 +233,7 @@ async def _expand(c: Ctx, claim: Obj, volume: Obj, local: Obj) -> Result | None:
             c.event(claim, 'Warning', 'VolumeResizeFailed', str(e))
             return RETRY
         await c.patch(LOCALVOLUMES, local, {'spec': {'size': size}})
-        placement.promised(c)[name] = store, size
+        usage(c).promise(name, store, size)
     elif status_of(local).get('size', 0) >= size:
         grown = {'capacity': {'storage': get_path(claim, 'spec.resources.requests.storage')}}
         await c.patch(PERSISTENTVOLUMES, volume, {'spec': grown})

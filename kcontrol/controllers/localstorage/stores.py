@@ -8,6 +8,8 @@ from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controllers.localstorage.usage import Usage
+from kcontrol.derived import derived
 from kcontrol.kinds import CSISTORAGECAPACITIES, STORAGECLASSES
 from kcontrol.selecting import selected
 from kcore.contracts.localvolumes import CAPACITY, DRIVER, LOCALVOLUMES, SIMULATED, STORE, store_of_node
@@ -27,6 +29,10 @@ class Refusal(Exception):
 
 def _node_by_store(node: Obj) -> Iterable[str]:
     return (store_of_node(node),)
+
+
+def _node_with_capacity(node: Obj) -> Iterable[str]:
+    return _node_by_store(node) if annotations_of(node).get(CAPACITY, '').isdecimal() else ()
 
 
 def _by_store(local: Obj) -> Iterable[str]:
@@ -50,16 +56,12 @@ def is_ready(local: Obj) -> bool:
 
 
 def capacity(c: Ctx, store: str) -> int:
-    stated = (annotations_of(node).get(CAPACITY, '') for node in nodes_of(c, store))
-    return min((int(n) for n in stated if n.isdecimal()), default=SIMULATED_BYTES if store == SIMULATED else 0)
+    stated = (int(annotations_of(node)[CAPACITY]) for node in c.indexed(NODES, _node_with_capacity, store))
+    return min(stated, default=SIMULATED_BYTES if store == SIMULATED else 0)
 
 
-def taken(c: Ctx, store: str) -> dict[str, int]:
-    """The bytes that each LocalVolume takes of a store. A snapshot cannot grow, so it counts with what it uses."""
-    return {
-        name_of(v): status_of(v).get('used', 0) if v['spec'].get('snapshot') else v['spec']['size']
-        for v in volumes_in(c, store)
-    }
+def usage(c: Ctx) -> Usage:
+    return derived(c, LOCALVOLUMES, Usage)
 
 
 async def order(c: Ctx, name: str, store: str, node: str = '', **spec: object) -> None:
@@ -144,8 +146,8 @@ async def assign(c: Ctx, key: str) -> Result | None:
 )
 async def publish(c: Ctx, store: str) -> Result | None:
     """Tell schedulers the room in a store, by one CSIStorageCapacity for each class."""
-    c.pace(store, len(nodes_of(c, store)) + len(volumes_in(c, store)))
-    room = quantity.format(max(capacity(c, store) - sum(taken(c, store).values()), 0), 'BinarySI')
+    c.pace(store, len(nodes_of(c, store)) + usage(c).in_store[store])
+    room = quantity.format(max(capacity(c, store) - usage(c).taken[store], 0), 'BinarySI')
     held = {name_of(x): x for x in selected(c, CSISTORAGECAPACITIES, NAMESPACE, from_labels({STORE: store}))}
     classes = [name_of(s) for s in c.list(STORAGECLASSES) if s.get('provisioner') == DRIVER]
     for storage in classes if nodes_of(c, store) else ():

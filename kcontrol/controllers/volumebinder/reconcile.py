@@ -7,13 +7,14 @@ from collections.abc import Iterable
 from kclient.errors import ApiError, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.volumebinder import plan as p
+from kcontrol.derived import derived
 from kcontrol.figures import LATE_CLASS_ERRORS, LATE_CLASSES
+from kcontrol.freevolumes import FreeVolumes
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.volumes import (
     BY_CONTROLLER,
     COMPLETED,
     DELAYED,
-    FREE,
     SELECTED_NODE,
     by_reservation,
     by_used_claim,
@@ -22,7 +23,7 @@ from kcontrol.volumes import (
 )
 from kcore.contracts.localvolumes import claim_key
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, name_of, status_of
+from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, labels_of, name_of, status_of
 
 RETRY_S = 15.0
 """Claims that wait are looked at again after this, as upstream's resync does."""
@@ -78,10 +79,11 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
     if claim is None:
         return None
     storage = c.get(STORAGECLASSES, class_of(claim)) if class_of(claim) else None
-    volumes = {name_of(v): v for v in _candidates(c, claim)}
     users = [] if get_path(claim, 'spec.volumeName') else _users(c, claim)
     waiting = [name_of(pod) for pod in users if not get_path(pod, 'spec.nodeName')]
-    step = p.plan_claim(claim, volumes, storage, waiting=waiting, node=_node(c, users))
+    node = _node(c, users)
+    volumes = {name_of(v): v for v in _candidates(c, claim, node) if v is not None}
+    step = p.plan_claim(claim, volumes, storage, waiting=waiting, node=node)
     if step.phase is None:
         return None
     if step.bind is None and step.phase == 'Pending' and not get_path(claim, 'spec.volumeName'):
@@ -109,10 +111,13 @@ def _bypasses_scheduler(claim: Obj, storage: Obj | None, volume: Obj) -> bool:
     return delayed and not get_path(claim, 'spec.volumeName') and not get_path(volume, 'spec.claimRef')
 
 
-def _candidates(c: Ctx, claim: Obj) -> Iterable[Obj]:
+def _candidates(c: Ctx, claim: Obj, node: Obj | None) -> list[Obj | None]:
+    """The volume that the claim names. Or else those reserved for it, the best free one, and the best for the node."""
     if name := get_path(claim, 'spec.volumeName'):
-        return filter(None, [c.get(PERSISTENTVOLUMES, name)])
-    return (v for holder in (key_of(claim), FREE) for v in c.indexed(PERSISTENTVOLUMES, by_reservation, holder))
+        return [c.get(PERSISTENTVOLUMES, name)]
+    free = derived(c, PERSISTENTVOLUMES, FreeVolumes).search(claim)
+    nearby = free.best(name_of(node), labels_of(node)) if node is not None else None
+    return [*c.indexed(PERSISTENTVOLUMES, by_reservation, key_of(claim)), free.best(), nearby]
 
 
 async def _give_class(c: Ctx, claim: Obj, name: str) -> None:
