@@ -20,7 +20,7 @@ log = structlog.get_logger('kapi.authn')
 WEBSOCKET_PREFIX = 'base64url.bearer.authorization.k8s.io.'
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Identified:
     """The user of a token, and those of the requested audiences for which it is valid."""
 

@@ -13,14 +13,12 @@ from datetime import timedelta
 
 from kapi.authn.bearer import Identified
 from kapi.authn.tokens import BadToken, Bound, Claims, Tokens
-from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
 from kapi.storage.cache import Cache
 from kcore.contracts.tokensecrets import INVALID_SINCE, TYPE
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
 
-GROUP = 'system:serviceaccounts'
 DELETED_GRACE = timedelta(seconds=60)
 """The token of a pod that is being deleted stays valid for the pod's grace period and this much longer."""
 _PREFIXES = {'Pod': '/registry/pods/', 'Secret': '/registry/secrets/', 'Node': '/registry/nodes/'}
@@ -45,13 +43,13 @@ class ServiceAccountTokens:
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         if not self._tokens.ours(token):
             return None
-        claims = self._tokens.check(token, audiences)
-        account = await self._find(f'/registry/serviceaccounts/{claims.namespace}/{claims.account}', claims.account_uid)
+        claims, shared = self._tokens.check(token, audiences)
+        account = await self._find(f'/registry/serviceaccounts/{claims.namespace}/{claims.account}', claims.user.uid)
         if account is None or self._ended(account):
             raise BadToken('service account has been deleted')
         for bound in claims.bound:
             await self._check_bound(bound, claims, token)
-        return Identified(await self._user(claims), claims.audiences)
+        return Identified(claims.user, shared)
 
     async def _check_bound(self, bound: Bound, claims: Claims, token: str) -> None:
         place = bound.name if bound.kind == 'Node' else f'{claims.namespace}/{bound.name}'
@@ -61,7 +59,7 @@ class ServiceAccountTokens:
         found = await self._find(_PREFIXES[bound.kind] + place, bound.uid)
         if found is None or self._ended(found):
             raise BadToken(f'{bound.kind.lower()} {bound.name} of the token has been deleted')
-        if claims.legacy:
+        if claims.audiences is None:
             kept = (found.get('data') or {}).get('token') or ''
             if not hmac.compare_digest(base64.b64decode(kept), token.encode()):
                 raise BadToken('the token is not the one in its secret')
@@ -92,19 +90,3 @@ class ServiceAccountTokens:
     def _ended(self, obj: Obj) -> bool:
         deleted = obj['metadata'].get('deletionTimestamp')
         return bool(deleted) and self._env.clock.wall() > parse_time(deleted) + DELETED_GRACE
-
-    async def _user(self, claims: Claims) -> User:
-        extra: dict[str, tuple[str, ...]] = {}
-        if claims.id:
-            extra[CREDENTIAL_ID] = (f'JTI={claims.id}',)
-        for bound in claims.bound:
-            if bound.kind in {'Pod', 'Node'}:
-                kind = bound.kind.lower()
-                extra[f'authentication.kubernetes.io/{kind}-name'] = (bound.name,)
-                extra[f'authentication.kubernetes.io/{kind}-uid'] = (bound.uid,)
-        return account_user(claims.namespace, claims.account, claims.account_uid, extra)
-
-
-def account_user(namespace: str, name: str, uid: str, extra: dict[str, tuple[str, ...]] | None = None) -> User:
-    groups = (GROUP, f'{GROUP}:{namespace}', AUTHENTICATED)
-    return User(f'system:serviceaccount:{namespace}:{name}', groups, uid, extra or {})

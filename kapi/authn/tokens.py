@@ -7,23 +7,25 @@ Algorithms are never taken from the token: each key has one. Source: pkg/service
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import timedelta
 
 import jwt
 
 from kapi.authn.keys import KeySet, KeySource
+from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
 from kcore.env import Env
 from kcore.meta.objects import Obj
 
+GROUP = 'system:serviceaccounts'
 PRIVATE = 'kubernetes.io'
 LEGACY_ISSUER = 'kubernetes/serviceaccount'
 LEGACY = 'kubernetes.io/serviceaccount'
 TOKEN_BYTES_MAX = 16 * 1024
 """A longer token is refused unread."""
 VERIFIED_MAX = 4_096
-"""The most tokens whose verified signature is cached; the oldest is evicted first."""
+"""The most tokens whose verified claims are cached; the oldest is evicted first."""
 LEEWAY_S = 10
 """Tolerated difference between two API servers' clocks."""
 
@@ -43,15 +45,16 @@ class Bound:
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """The claims of a valid token."""
+    """The claims of a token with a valid signature."""
 
     namespace: str
     account: str
-    account_uid: str
-    audiences: tuple[str, ...]
-    bound: tuple[Bound, ...] = ()
-    id: str = ''
-    legacy: bool = False
+    user: User
+    bound: tuple[Bound, ...]
+    audiences: list[str] | None = None
+    """None for the token of a Secret, which is valid for all audiences and at all times."""
+    begins: float = -math.inf
+    expires: float = math.inf
 
 
 @dataclass(slots=True)
@@ -63,7 +66,7 @@ class Tokens:
     audiences: tuple[str, ...]
     """The API server's own audiences, which are also the default of a token request."""
     env: Env
-    _verified: dict[str, Obj] = field(default_factory=dict)
+    _verified: dict[str, Claims] = field(default_factory=dict)
     _believed: KeySet | None = None
     """The keys with which the tokens in `_verified` were checked."""
 
@@ -122,26 +125,36 @@ class Tokens:
 
     def ours(self, token: str) -> bool:
         """Whether the token names one of our issuers. The token is not verified."""
-        if len(token) > TOKEN_BYTES_MAX or token.count('.') != 2:
-            return False
         if token in self._verified:
             return True
+        if len(token) > TOKEN_BYTES_MAX or token.count('.') != 2:
+            return False
         try:
             claims = jwt.decode(token, options={'verify_signature': False})
         except jwt.PyJWTError:
             return False
         return claims.get('iss') in {self.issuer, LEGACY_ISSUER}
 
-    def check(self, token: str, audiences: Sequence[str]) -> Claims:
-        """Verify a token, which must have one of `audiences`, and return its claims. Raises BadToken."""
+    def check(self, token: str, audiences: Sequence[str]) -> tuple[Claims, tuple[str, ...]]:
+        """Verify a token. Returns its claims, and those of `audiences` that it has. Raises BadToken if it has none."""
         self._with(self.source.current())
         claims = self._verified.get(token)
         if claims is None:
-            claims = self._verify(token)
+            signed = self._verify(token)
+            claims = _legacy(signed) if signed.get('iss') == LEGACY_ISSUER else self._bound(signed)
             if len(self._verified) >= VERIFIED_MAX:
                 self._verified.pop(next(iter(self._verified)))
             self._verified[token] = claims
-        return _legacy(claims, audiences) if claims.get('iss') == LEGACY_ISSUER else self._bound(claims, audiences)
+        if (listed := claims.audiences) is None:
+            return claims, tuple(audiences)
+        now = self.env.clock.wall().timestamp()
+        if now >= claims.expires:
+            raise BadToken('service account token has expired')
+        if now + LEEWAY_S < claims.begins:
+            raise BadToken('service account token is not valid yet')
+        if not (shared := tuple(filter(listed.__contains__, audiences))):
+            raise BadToken(f'token audiences {listed} is invalid for the target audiences {list(audiences)}')
+        return claims, shared
 
     def _verify(self, token: str) -> Obj:
         try:
@@ -157,26 +170,15 @@ class Tokens:
             raise BadToken(f'invalid bearer token: {type(e).__name__}') from None
         return found
 
-    def _bound(self, claims: Obj, audiences: Sequence[str]) -> Claims:
-        now = self.env.clock.wall()
-        stamp, leeway = now.timestamp(), timedelta(seconds=LEEWAY_S).total_seconds()
-        times = [claims.get(k) for k in ('exp', 'nbf', 'iat')]
-        if not all(isinstance(t, int | float) for t in times):
+    def _bound(self, claims: Obj) -> Claims:
+        if not all(isinstance(claims.get(key), int | float) for key in ('exp', 'nbf', 'iat')):
             raise BadToken('the token lacks exp, nbf or iat')
-        expires, begins, issued = times
-        if stamp >= float(expires or 0):
-            raise BadToken('service account token has expired')
-        if stamp + leeway < max(float(begins or 0), float(issued or 0)):
-            raise BadToken('service account token is not valid yet')
         private = claims.get(PRIVATE)
         listed = claims.get('aud')
         if isinstance(listed, str):
             listed = [listed]
         if claims.get('iss') != self.issuer or not isinstance(private, dict) or not isinstance(listed, list):
             raise BadToken('the token was not issued by this cluster')
-        shared = tuple(a for a in audiences if a in listed)
-        if not shared:
-            raise BadToken(f'token audiences {listed} is invalid for the target audiences {list(audiences)}')
         account = private.get('serviceaccount') or {}
         if claims.get('sub') != f'system:serviceaccount:{private.get("namespace")}:{account.get("name")}':
             raise BadToken('subject and claims differ')
@@ -185,16 +187,26 @@ class Tokens:
             for kind in ('Pod', 'Secret', 'Node')
             if isinstance(private.get(kind.lower()), dict)
         )
-        names = str(private['namespace']), str(account.get('name')), str(account.get('uid'))
-        return Claims(*names, shared, bound, str(claims.get('jti') or ''))
+        extra: dict[str, tuple[str, ...]] = {CREDENTIAL_ID: (f'JTI={claims["jti"]}',)} if claims.get('jti') else {}
+        for holder in bound:
+            if holder.kind in {'Pod', 'Node'}:
+                extra[f'authentication.kubernetes.io/{holder.kind.lower()}-name'] = (holder.name,)
+                extra[f'authentication.kubernetes.io/{holder.kind.lower()}-uid'] = (holder.uid,)
+        namespace, name = str(private['namespace']), str(account.get('name'))
+        user = _user(namespace, name, str(account.get('uid')), extra)
+        return Claims(namespace, name, user, bound, listed, max(claims['nbf'], claims['iat']), claims['exp'])
 
 
-def _legacy(claims: Obj, audiences: Sequence[str]) -> Claims:
+def _legacy(claims: Obj) -> Claims:
     def at(name: str) -> str:
         return str(claims.get(f'{LEGACY}/{name}') or '')
 
     namespace, account = at('namespace'), at('service-account.name')
     if claims.get('sub') != f'system:serviceaccount:{namespace}:{account}' or not at('secret.name'):
         raise BadToken('subject and claims differ')
-    bound = (Bound('Secret', at('secret.name'), ''),)
-    return Claims(namespace, account, at('service-account.uid'), tuple(audiences), bound, legacy=True)
+    user = _user(namespace, account, at('service-account.uid'), {})
+    return Claims(namespace, account, user, (Bound('Secret', at('secret.name'), ''),))
+
+
+def _user(namespace: str, name: str, uid: str, extra: dict[str, tuple[str, ...]]) -> User:
+    return User(f'system:serviceaccount:{namespace}:{name}', (GROUP, f'{GROUP}:{namespace}', AUTHENTICATED), uid, extra)

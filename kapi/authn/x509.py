@@ -56,7 +56,7 @@ class Peers:
         self._proxy_ca = proxy_ca
         self._proxy_authorities()
         self._known: dict[bytes, Peer] = {}
-        self._connected: WeakKeyDictionary[ssl.SSLObject, Peer] = WeakKeyDictionary()
+        self._connected: WeakKeyDictionary[ssl.SSLObject, Peer | None] = WeakKeyDictionary()
         """The peer of each connection. It is cached because OpenSSL encodes the certificate anew at each call."""
 
     def of(self, request: web.BaseRequest) -> Peer | None:
@@ -66,7 +66,12 @@ class Peers:
         """
         transport = request.transport
         tls = transport.get_extra_info('ssl_object') if transport is not None else None
-        peer = None if tls is None else self._connected.get(tls) or self._identify(tls)
+        if tls is None:
+            return None
+        try:
+            peer = self._connected[tls]
+        except KeyError:
+            peer = self._connected[tls] = self._identify(tls)
         if peer is None:
             return None
         left_s = (peer.expires - self._env.clock.wall()).total_seconds()
@@ -83,7 +88,6 @@ class Peers:
             if len(self._known) >= PEERS_MAX:
                 self._known.pop(next(iter(self._known)))
             self._known[der] = self._read(x509.load_der_x509_certificate(der))
-        self._connected[tls] = self._known[der]
         return self._known[der]
 
     def _proxy_authorities(self) -> list[x509.Certificate]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from kapi.authn.service_account import GROUP as ACCOUNTS
+from kapi.authn.tokens import GROUP as ACCOUNTS
 from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
 from kapi.authz.union import Attributes, Union, forbidden
 from kapi.errors import Forbidden

@@ -11,6 +11,7 @@ import jwt
 import pytest
 
 from kapi.authn import keys
+from kapi.authn.tokens import BadToken
 from kclient.certificates import key_pem
 from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING
 
@@ -147,6 +148,18 @@ async def test_a_token_signed_with_the_clusters_key_is_accepted(world: Any, acco
 )  # fmt: skip
 async def test_expired_future_foreign_and_malformed_claims_get_401(world: Any, account: Any, change: Any) -> None:
     assert (await whoami(world, signed(world, forged(world, account, **change)))).status == 401
+
+
+async def test_a_remembered_token_still_expires_and_keeps_its_audiences(world: Any, account: Any, monkeypatch: Any):
+    tokens, clock = world.server.tokens, world.server.env.clock
+    token, now = signed(world, forged(world, account, aud=['a', 'b'])), clock.wall()
+    assert tokens.check(token, ['c', 'b'])[1] == ('b',)
+    with pytest.raises(BadToken, match='is invalid for the target audiences'):
+        tokens.check(token, ['c'])
+    for hours, why in ((2, 'has expired'), (-1, 'is not valid yet')):
+        with monkeypatch.context() as moved, pytest.raises(BadToken, match=why):  # noqa: PT012
+            moved.setattr(clock, 'wall', lambda hours=hours: now + datetime.timedelta(hours=hours))
+            tokens.check(token, ['a'])
 
 
 async def test_wrong_keys_and_algorithms_are_401(world: Any, account: Any) -> None:
