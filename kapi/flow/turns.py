@@ -151,7 +151,7 @@ class LoopBudget:
         """Begin a turn: renew its places, and give them to the waiting queues."""
         self._open = False
         places = self._shared_out()
-        self.reads.next(alone=not self._company)
+        self.reads.next(alone=not (self._company or self._line))  # fewer reads let a queue drain
         self._places, self._newcomers = places, NEWCOMERS
         line = self._line
         while self._places and line:
@@ -247,6 +247,8 @@ class Reads:
             flow = self._round.first()
             held = self.held[flow]
             reader = held.popleft()
+            if alone:
+                self._read[flow] = self._read.get(flow, 0) + 1
             if held:
                 self._round.served(flow)
             else:

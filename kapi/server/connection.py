@@ -39,7 +39,9 @@ class Connection(RequestHandler):
     It also holds a new request unparsed while its flow has had its share of the event-loop turn.
     """
 
-    __slots__ = ('_held', '_multiplex', '_reads', '_serve', 'body', 'busy', 'flow', 'head_bytes', 'head_since')
+    __slots__ = (
+        '_has_paused', '_held', '_multiplex', '_reads', '_serve', 'body', 'busy', 'flow', 'head_bytes', 'head_since',
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -56,6 +58,7 @@ class Connection(RequestHandler):
         self._serve, self._multiplex = serve, multiplex
         self._reads = reads
         self._held = b''
+        self._has_paused = False
         self.flow = ''
         """The flow of the last request; empty before the first one and for exempt flows."""
         self.busy = False
@@ -102,6 +105,15 @@ class Connection(RequestHandler):
         super().data_received(data)
         if self._messages:  # bytes that follow a whole head belong to a body, or to the next request
             self.head_since, self.head_bytes = None, 0
+
+    def pause_reading(self) -> None:
+        self._has_paused = True
+        super().pause_reading()
+
+    def resume_reading(self, resume_parser: bool = True) -> None:
+        """aiohttp calls this twice for each body, and runs the parser again. Only a large body has paused anything."""
+        if self._has_paused:
+            super().resume_reading(resume_parser)
 
     def abort(self, why: str) -> None:
         if self.transport is not None:

@@ -6,6 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +19,8 @@ from kapi.flow.turns import (
     PLACES,
     PLACES_ALONE,
     PLACES_BESIDE_WATCHERS,
+    READS_ALONE,
+    READS_HELD,
     LoopBudget,
     Round,
 )
@@ -161,6 +164,23 @@ async def test_a_lone_flow_starts_more_requests_per_turn_until_another_flow_arri
     turns.note_request('flood')
     assert await begun_in(10) == 10 * PLACES
     await cancel(refused, *flood)
+
+
+async def test_a_lone_flow_is_read_slowly_until_its_queue_is_empty(turns: LoopBudget) -> None:
+    for _ in range(COMPANY_TURNS + 1):
+        turns.soon()
+        await asyncio.sleep(0)
+    lv, read = level(turns, 1_000), []
+    queued = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(10 * PLACES_ALONE)]
+    await asyncio.sleep(0)
+    for _ in range(100):
+        turns.reads.hold('flood', SimpleNamespace(read=lambda: read.append(lv.waiting)))
+    await asyncio.gather(*queued)
+    assert 0 < len([waiting for waiting in read if waiting]) <= 10 * READS_HELD
+    await asyncio.sleep(0)
+    before = len(read)
+    await asyncio.sleep(0)
+    assert len(read) - before == READS_ALONE
 
 
 async def test_refusals_and_served_requests_share_turns_evenly(turns: LoopBudget) -> None:
