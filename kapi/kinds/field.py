@@ -272,8 +272,9 @@ class Field:
         self.holding(self.number).at_least(1, detail)
 
     def not_negative(self, *keys: str) -> None:
-        for field in self.present(*keys):
-            field.at_least(0)
+        for key in keys if self.value else ():
+            if (self.value.get(key) or 0) < 0:
+                self[key].at_least(0)
 
     def port(self) -> None:
         """Require a valid port, by number or by name."""

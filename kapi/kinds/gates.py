@@ -279,10 +279,12 @@ def _touches(value: Any, tree: Tree, old: Obj) -> bool:
     """Whether the value has any of the tree's gated paths. A part that `old` has too is skipped."""
     for holder in value if isinstance(value, list) else (value,):
         for key in holder.keys() & tree.keys():
-            part, below = holder[key], tree[key]
+            part, below, before = holder[key], tree[key], old.get(key)
+            if part is None or part == before:
+                continue
             if '*' in below and part:
-                part, below = [*part.values()], below['*']
-            if part is not None and part != old.get(key) and (not below or (part and _touches(part, below, {}))):
+                part, below, before = [*part.values()], below['*'], None
+            if not below or (part and _touches(part, below, before if type(before) is dict else {})):
                 return True
     return False
 

@@ -30,13 +30,25 @@ def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
     root, meta = schema.root, obj['metadata']
     managed = meta.pop('managedFields', None)  # the server's own work, and often half of the object
     changed = [key for key, value in obj.items() if value != old[key]] if old and obj.keys() == old.keys() else None
-    if changed is not None and {*changed} <= _STRUCTS and all(map(obj.get, changed)):
+    if old and changed is not None and {*changed} <= _STRUCTS and all(map(obj.get, changed)):
         for key in changed:
-            normalise_value(root.fields[key], obj[key])
+            _normalise_changes(root.fields[key], obj[key], old[key] or {})
     else:
         normalise_value(root, obj)
     if managed:
         meta['managedFields'] = managed
+
+
+def _normalise_changes(node: Node, new: Obj, old: Obj) -> None:
+    """Normalise the fields of a struct that differ from the stored ones. A pod's binding thus skips its containers."""
+    changed = {key: value for key, value in new.items() if key not in old or value != old[key]}
+    same = new.keys() - changed
+    normalise_value(node, changed)
+    for key in new.keys() - same - changed.keys():
+        del new[key]
+    for key, value in changed.items():
+        if key not in same:  # the normal form has filled in the zeros of those that it requires
+            new[key] = value
 
 
 def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:

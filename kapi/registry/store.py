@@ -152,7 +152,8 @@ class Registry:
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
         write.warnings += strategy.adapt(obj, None)
         strategy.prepare(obj, None)
-        if attributes.needs_defaults or not strategy.keeps_normal_form:
+        is_as_decoded = write.asked is not None and write.asked.alias is None and not attributes.needs_defaults
+        if not (is_as_decoded and strategy.keeps_normal_form):
             normalise(kind, obj)
         if strategy.generation:
             obj['metadata']['generation'] = 1

@@ -71,6 +71,8 @@ class Strategy:
     """Top-level fields in which an empty list or map differs from nil, because upstream uses reflect.DeepEqual."""
     keeps_normal_form = False
     """Defaults and `prepare` leave a new object in its normal form, which saves a pass over it."""
+    spares_equal_parts = False
+    """An update never edits a spec or a status that equals the stored one, so the two objects may share them."""
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
     unowned: Mapping[str, Obj] = MappingProxyType({})

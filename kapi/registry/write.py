@@ -179,9 +179,9 @@ def _copy_status(new: Obj, old: Obj) -> None:
 
 
 def _copied(old: Obj, field: str, new: Obj) -> Any:
-    """A field of the old object as a value that shares nothing with it. The new object's is reused if it is equal."""
+    """A copy of a field of the old object. The new object's own value is reused if it is equal."""
     value = old[field]
-    if field in new and orjson.dumps(new[field]) == orjson.dumps(value):  # much less work than making a copy
+    if field in new and (new[field] is value or orjson.dumps(new[field]) == orjson.dumps(value)):  # cheaper than a copy
         return new[field]
     return clone({field: value})[field]
 

@@ -182,7 +182,7 @@ def _ownable(obj: Obj, reset: str) -> Obj:
     for key in ('apiVersion', 'kind', reset):
         kept.pop(key, None)
     metadata = obj.get('metadata') or {}
-    kept['metadata'] = {k: metadata[k] for k in metadata if k not in _SERVER_METADATA}
+    kept['metadata'] = {k: metadata[k] for k in metadata.keys() - _SERVER_METADATA}
     return kept
 
 

@@ -61,20 +61,21 @@ def diff(old: Any, new: Any, schema: Node) -> tuple[set[Path], set[Path]]:
 
 def changes(old: Obj, new: Obj, schema: Node) -> tuple[Tree, Tree]:
     """`diff` of two objects, as trees. Equal parts are not entered."""
-    changed: dict[str, Tree] = {}
+    changed: Obj = {}
     removed: dict[str, Tree] = {}
-    for key, value in new.items():
+    for key in sorted(new):
+        value = new[key]
         if key not in old:
             changed['f:' + key] = {} if type(value) in _SCALARS else _whole(value, schema.child(key) or ANY)
-        elif value is not old[key] and not equal(value, old[key]):
-            element = 'f:' + key
-            changed[element], lost = _changes(old[key], value, schema.child(key) or ANY)
+        elif value is not (before := old[key]) and (value != before or not equal(value, before)):
+            gained, lost = _changes(before, value, schema.child(key) or ANY)
+            if gained is not None:
+                changed['f:' + key] = gained
             if lost is not None:
-                removed[element] = lost
-    for key, value in old.items():
-        if key not in new:
-            removed['f:' + key] = _whole(value, schema.child(key) or ANY)
-    return _tree(changed), _tree(removed) if removed else None
+                removed['f:' + key] = lost
+    for key in old.keys() - new.keys():
+        removed['f:' + key] = _whole(old[key], schema.child(key) or ANY)
+    return changed or None, _tree(removed) if removed else None
 
 
 def _changes(old: Any, new: Any, node: Node) -> tuple[Tree, Tree]:
@@ -109,7 +110,9 @@ def keyed(items: Any, node: Node) -> Obj:
     """The items of a list by element. Items that share a key become one tuple, which counts as a leaf."""
     if not isinstance(items, list):
         return {}
-    found = {element_of(item, node): item for item in items}
+    found = {}
+    for item in items:
+        found[item_element(item, node) if node.list_type == 'map' else _value_element(item)] = item
     if len(found) == len(items):
         return found
     groups: dict[str, list[Any]] = {}

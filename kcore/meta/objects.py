@@ -29,12 +29,12 @@ def status_of(obj: AnyObj) -> Obj:
 
 
 def name_of(obj: AnyObj) -> str:
-    return str(meta(obj).get('name', ''))
+    return str((obj.get('metadata') or {}).get('name', ''))
 
 
 def namespace_of(obj: AnyObj) -> str:
     """The object's namespace; empty for a cluster-scoped object."""
-    return str(meta(obj).get('namespace') or '')
+    return str((obj.get('metadata') or {}).get('namespace') or '')
 
 
 def uid_of(obj: AnyObj) -> str:
@@ -42,11 +42,11 @@ def uid_of(obj: AnyObj) -> str:
 
 
 def labels_of(obj: AnyObj) -> dict[str, str]:
-    return meta(obj).get('labels') or {}
+    return (obj.get('metadata') or {}).get('labels') or {}
 
 
 def annotations_of(obj: AnyObj) -> dict[str, str]:
-    return meta(obj).get('annotations') or {}
+    return (obj.get('metadata') or {}).get('annotations') or {}
 
 
 def finalizers_of(obj: AnyObj) -> list[str]:

@@ -19,6 +19,7 @@ class EventStrategy(PlainStrategy):
     """An event with `eventTime` is of the newer style and has stricter rules. Source: core/validation/events.go."""
 
     create_on_update = True
+    keeps_normal_form = True
     default_propagation = 'Unsupported'
     name_check = staticmethod(names.path_segment)
 

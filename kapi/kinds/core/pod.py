@@ -16,6 +16,7 @@ from kapi.kinds.podspec.annotated import (
     check_annotation_update,
     check_pod_annotations,
     check_profiles_agree,
+    has_interpreted_annotation,
     match_apparmor,
 )
 from kapi.kinds.podspec.defaults import (
@@ -56,6 +57,7 @@ class PodStrategy(BuiltinStrategy):
     returns_deleted_object = True
     graceful = True
     keeps_normal_form = True
+    spares_equal_parts = True
 
     def default(self, obj: Obj) -> None:
         default_pod(obj, self.gates)
@@ -167,16 +169,19 @@ def _keep_generations(status: Obj, before: Obj) -> None:
 
 def _address_warnings(new: Obj, old: Obj, gates: Gates) -> list[str]:
     """Warnings about the pod's IP addresses, the only ones that a write through /status gets."""
-    root, before = Root(new, gates=gates), status_of(old)
+    status, before = status_of(new), status_of(old)
+    if status is before:
+        return []
+    root = Root(new, gates=gates)
     for key in ('podIPs', 'hostIPs'):
-        if status_of(new).get(key) != before.get(key):
+        if status.get(key) != before.get(key):
             for address in root['status'][key]:
                 warn_ip(address['ip'])
     return [f'{found.field}: {found.message}' for found in root.errors]
 
 
 def _annotations(pod: Field) -> None:
-    if annotations_of(pod.value):
+    if has_interpreted_annotation(pod.value):
         check_pod_annotations(pod['metadata']['annotations'], pod['spec'])
 
 

@@ -27,6 +27,19 @@ _TOLERATIONS = 'scheduler.alpha.kubernetes.io/tolerations'
 _DELETION_COST = 'controller.kubernetes.io/pod-deletion-cost'
 _INTEGER = re.compile('0|(-0*|(?!0))[0-9]{1,10}')
 _PROFILE_TYPES = {'runtime/default': 'RuntimeDefault', 'docker/default': 'RuntimeDefault', 'unconfined': 'Unconfined'}
+_INTERPRETED = (
+    MIRROR, APPARMOR, SECCOMP_POD, SECCOMP_CONTAINER, _DELETION_COST, 'scheduler.alpha.kubernetes.io/',
+    'security.alpha.kubernetes.io/',
+)  # fmt: skip
+"""The beginnings of all annotations that a rule or a warning is about."""
+
+
+def has_interpreted_annotation(pod: Obj | None) -> bool:
+    """Whether a pod or a template has an annotation that means something to the API. Few have."""
+    for key in annotations_of(pod or {}):  # noqa: SIM110 — twice as fast as `any`
+        if key.startswith(_INTERPRETED):
+            return True
+    return False
 
 
 def profile_of(annotation: str) -> Obj:
@@ -76,11 +89,9 @@ def _tolerations(notes: Field) -> None:
 
 def check_profiles_agree(pod: Field) -> None:
     """An annotation and the field that replaced it must name the same profile."""
-    if not annotations_of(pod.value or {}):
+    if not has_interpreted_annotation(pod.value):
         return
     notes, spec = pod['metadata']['annotations'], pod['spec']
-    if not any(key.startswith((SECCOMP_POD, SECCOMP_CONTAINER, APPARMOR)) for key in notes.value):
-        return
     shared = spec['securityContext']
     _agree('seccomp', notes[SECCOMP_POD], shared['seccompProfile'])
     for container in spec.each(*CONTAINER_LISTS):
@@ -103,7 +114,7 @@ def _agree(what: str, note: Field, profile: Field) -> None:
 
 
 def check_annotation_update(pod: Field) -> None:
-    if annotations_of(pod.value) == annotations_of(pod.old):
+    if not (has_interpreted_annotation(pod.value) or has_interpreted_annotation(pod.old)):
         return
     notes = pod['metadata']['annotations']
     for key in sorted({*(notes.value or ()), *(notes.old or ())}):

@@ -14,6 +14,7 @@ from kapi.kinds.podspec.annotated import (
     FIELDS_ONLY,
     SECCOMP_CONTAINER,
     SECCOMP_POD,
+    has_interpreted_annotation,
     profile_of,
 )
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS
@@ -21,7 +22,7 @@ from kapi.kinds.podspec.placement import PREFERRED, REQUIRED, pod_affinity_terms
 from kapi.kinds.resources import warn_fractional_bytes
 from kapi.kinds.rules import warn_ip, warn_keys
 from kcore.meta import names
-from kcore.meta.objects import Obj, annotations_of
+from kcore.meta.objects import Obj
 
 DEPRECATED_NODE_LABELS = {
     'beta.kubernetes.io/arch': 'deprecated since v1.14; use "kubernetes.io/arch" instead',
@@ -69,7 +70,7 @@ def warn_pod(pod: Field) -> None:
     containers = spec.each(*CONTAINER_LISTS)
     if spec.present('nodeSelector', 'affinity', 'topologySpreadConstraints'):
         _placement(spec)
-    if annotations_of(pod.value or {}):
+    if has_interpreted_annotation(pod.value):
         _annotations(pod, containers)
     for volume in spec['volumes']:
         if volume.get('projected') != TOKEN_PROJECTION and pod.reported < _WARNINGS_MAX:
@@ -78,7 +79,7 @@ def warn_pod(pod: Field) -> None:
         _lists(spec)
     for container in containers:
         warn_fractional_bytes(*container['resources'].present('limits', 'requests'))
-        for variable in repeated(container['env'], 'name') if len(container.get('env') or ()) > 1 else ():
+        for variable in repeated(container['env'], 'name') if _repeats_a_name(container.get('env') or ()) else ():
             name, value = variable['name'].text, variable['value'].text
             if f'$({name})' not in value or value == f'$({name})':
                 variable.warn(f'hides previous definition of "{name}", which may be dropped when using apply')
@@ -87,6 +88,10 @@ def warn_pod(pod: Field) -> None:
         _ports([port for container in containers for port in container.each('ports')])
     if (grace := spec['terminationGracePeriodSeconds']).number < 0:
         grace.warn('must be >= 0; negative values are invalid and will be treated as 1')
+
+
+def _repeats_a_name(items: Sequence[Obj]) -> bool:
+    return len(items) > 1 and len({item.get('name') or None for item in items}) < len(items)
 
 
 def _placement(spec: Field) -> None:

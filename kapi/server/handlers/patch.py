@@ -6,7 +6,6 @@ different fields never lose each other.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -19,6 +18,7 @@ from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation, WriteOptions, cannot_unmarshal, write_options
+from kapi.registry.write import WHOLE, draft_of
 from kapi.schemas import decode, structural
 from kapi.schemas.decode import whole_numbers
 from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs
@@ -45,14 +45,16 @@ async def patch(ctx: Context, kind: Kind) -> Reply:
     if media_of(ctx) == APPLY:
         return await apply(ctx, kind)
     options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
-    change = await read_patch(ctx, kind, options)
+    change, write = await read_patch(ctx, kind, options), ctx.write(options)
+    # Sharing the rest with the stored pod saves its copy and every later comparison: a tenth of the request.
+    write.replaces = shares = kind.strategy.spares_equal_parts and write.rules is WHOLE and change.is_of_metadata()
 
     async def transform(old: Obj) -> Obj:
-        return to_stored(kind, change(to_served(kind, old)))
+        return to_stored(kind, change(draft_of(old, ()) if shares else to_served(kind, old)))
 
     entry = await ctx.server.registry.update(
-        stored_kind(kind), namespace_of(ctx, kind), ctx.info.name, transform, ctx.write(options)
-    )  # fmt: skip
+        stored_kind(kind), namespace_of(ctx, kind), ctx.info.name, transform, write
+    )
     return entry_reply(ctx, kind, entry)
 
 
@@ -60,9 +62,7 @@ def media_of(ctx: Context) -> str:
     return ctx.raw.headers.get('Content-Type', '').partition(';')[0].strip().lower()
 
 
-async def read_patch(
-    ctx: Context, kind: Kind, options: WriteOptions, *, what: Kind | None = None
-) -> Callable[[Obj], Obj]:
+async def read_patch(ctx: Context, kind: Kind, options: WriteOptions, *, what: Kind | None = None) -> Patch:
     """The body as a function from the old object of `what` (default `kind`) to the new one, checked and decoded.
 
     Raises UnsupportedMediaType, BadRequest. The function also raises InvalidObject and TooLarge.
@@ -74,18 +74,26 @@ async def read_patch(
         raise UnsupportedMediaType(
             f'the body of the request was in an unknown format - accepted media types include: {listed}'
         )
-    return _Patch(ctx, target, media, await read_body(ctx), options.field_validation).apply
+    return Patch(ctx, target, media, await read_body(ctx), options.field_validation)
 
 
 @dataclass(slots=True)
-class _Patch:
+class Patch:
     ctx: Context
     kind: Kind
     media: str
     data: bytes
     validation: Validation
 
-    def apply(self, old: Obj) -> Obj:
+    def is_of_metadata(self) -> bool:
+        """Whether this is a merge patch that names nothing but the metadata."""
+        try:
+            body = orjson.loads(self.data)
+        except orjson.JSONDecodeError:
+            return False
+        return type(body) is dict and body.keys() == {'metadata'}
+
+    def __call__(self, old: Obj) -> Obj:
         """Apply the patch to `old`.
 
         The body is parsed anew for each attempt, because the result shares parts with it.
@@ -138,7 +146,14 @@ class _Patch:
         # Merge patches share what they leave alone, and that has passed the schema before.
         kept = {k: new[k] for k in ('spec', 'status') if old.get(k) and new.get(k) is old[k]}
         refused = ', '.join(strict) if self.validation == 'Strict' else ''
-        return conform(self.ctx, self.kind, new | {k: {} for k in kept}, self.validation, strict_error=refused) | kept
+        rest, meta = new | {k: {} for k in kept}, new.get('metadata')
+        managed = meta.get('managedFields') if type(meta) is dict else None
+        if keeps_managers := managed and managed is old['metadata'].get('managedFields'):
+            rest['metadata'] = new['metadata'] | {'managedFields': None}
+        fine = conform(self.ctx, self.kind, rest, self.validation, strict_error=refused)
+        if keeps_managers:
+            fine['metadata']['managedFields'] = managed
+        return fine | kept
 
 
 def _operations(data: bytes) -> tuple[list[Any], list[str]]:

@@ -2,12 +2,24 @@
 
 from __future__ import annotations
 
+import random
+import re
 from itertools import product
+
+import pytest
 
 from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds import formats, resources
+from kapi.kinds.core.pod import KIND, PodStrategy
 from kapi.kinds.field import Root
-from kapi.kinds.podspec import volumes, warnings
+from kapi.kinds.podspec import annotated, volumes, warnings
+from kapi.registry.normal import normalise
+from kapi.schemas import schema_for
+from kapi.storage.codec import clone
+from kcore.features.gates import DEFAULT
+from tests.kapi.objects import value_of
+
+PODS = '/api/v1/namespaces/default/pods'
 
 
 def test_resources_that_pass_the_shortcut_have_no_validation_error(monkeypatch):
@@ -36,3 +48,43 @@ def test_the_projection_of_a_pods_token_has_no_error_and_no_warning():
 def test_the_pattern_for_ipv4_agrees_with_the_parser():
     for part in (*map(str, range(300)), '00', '01', '', '1.1', '1\n', '\u0661'):
         assert bool(formats.ip(f'1.2.3.{part}')) == (formats.parse_ip(f'1.2.3.{part}') is None)
+
+
+def test_no_annotation_with_a_rule_or_a_warning_is_skipped():
+    for key in (*warnings._ANNOTATIONS, annotated._TOLERATIONS, annotated._DELETION_COST, annotated.MIRROR):
+        assert annotated.has_interpreted_annotation({'metadata': {'annotations': {'a': '', key: ''}}})
+
+
+def test_normalising_only_the_changes_of_an_update_gives_the_normal_form():
+    root, rng = schema_for(KIND.resource, DEFAULT).root, random.Random(1)
+    for _ in range(40):
+        old, other = (
+            {key: value_of(root.fields[key], rng) or {} for key in ('metadata', 'spec', 'status')} for _ in 'ab'
+        )
+        normalise(KIND, old)
+        new = clone(old)
+        for key, part in new.items():
+            part |= {name: rng.choice((value, value, None)) for name, value in other[key].items()}
+        whole = clone(new)
+        normalise(KIND, whole)
+        normalise(KIND, new, old)
+        assert new == whole
+
+
+@pytest.mark.parametrize('kind', ['merge-patch', 'strategic-merge-patch'])
+async def test_a_patch_of_the_metadata_that_shares_the_rest_of_the_pod_gets_the_same_answer(api, monkeypatch, kind):
+    pod = {'metadata': {'name': 'p', 'labels': {'a': 'b'}}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
+    assert (await api.post(PODS, pod)).status == 201
+    changes = (
+        None, {}, {'labels': None}, {'labels': {'a': 'c', 'd': None}}, {'labels': {'a': 1}}, {'labels': {'a b': ''}},
+        {'annotations': {annotated.MIRROR: ''}}, {'managedFields': []}, {'finalizers': []}, {'unknown': 1},
+        {'name': 'q'}, {'$patch': 'replace', 'name': 'p'}, {'generation': 7},
+    )  # fmt: skip
+
+    async def answers():
+        replies = [await api.patch(f'{PODS}/p?dryRun=All', {'metadata': change}, kind) for change in changes]
+        return [(re.sub(r'"time":"[^"]+"', '', reply.text), reply.headers.getall('Warning', ())) for reply in replies]
+
+    shared = await answers()
+    monkeypatch.setattr(PodStrategy, 'spares_equal_parts', False)
+    assert shared == await answers()
