@@ -120,6 +120,17 @@ async def test_a_stream_without_window_waits_and_the_others_take_turns() -> None
     assert (stuck.unsent, server.requests[0].lost) == (0, True)
 
 
+@pytest.mark.parametrize(('accepted', 'sizes'), [(2**14, [2**14] * 3), (2**15, [2**15, 2**14]), (2**20, [3 * 2**14])])
+async def test_frames_are_as_large_as_the_client_accepts(accepted: int, sizes: list[int]) -> None:
+    server = Server()
+    server.client.update_settings({frames.MAX_FRAME_SIZE: accepted})
+    server.client.send_headers(1, GET, end_stream=True)
+    await server.talk()
+    server.requests[0].stream.begin(OK)
+    server.requests[0].stream.end(bytes(3 * 2**14))
+    assert [len(e.data) for e in await server.talk() if isinstance(e, events.DataReceived)] == sizes
+
+
 async def test_a_throttled_body_gets_no_new_window_and_may_not_exceed_its_current_one() -> None:
     server = Server()
     server.data_received(request(1, flags=0))
