@@ -63,6 +63,7 @@ def list_meta(meta: Obj, gates: Gates) -> bytes:
     return _struct(definitions(gates), META + 'ListMeta').write(meta)
 
 
+@lru_cache(2048)
 def field_start(number: int, size: int) -> bytes:
     """What precedes the bytes of a string or a message."""
     return _heads(number)[size]

@@ -18,7 +18,7 @@ from kapi.registry.options import text
 from kapi.schemas import protoencode
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML
-from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, shown, wants_indentation
+from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, protobuf_view, shown, wants_indentation
 from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
 
@@ -42,7 +42,10 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
     if ctx.form.media == PROTOBUF:
         if ctx.audit.response_body:
             ctx.audit_reply = await list_reply(replace(ctx, form=replace(ctx.form, media=JSON)), kind, listed)
-        return await _protobuf_reply(ctx, kind, entries, lambda entry: protobuf_message(kind, entry, ctx.form), meta)
+        name = protobuf_view(ctx.form)
+        known = [entry.rendered(name) for entry in entries]
+        messages = await _encoded(ctx, entries, lambda entry: protobuf_message(kind, entry, ctx.form), known)
+        return _protobuf_reply(ctx, kind, messages, meta)
     if ctx.form.media != JSON or ctx.form.transform:
         return await _reply(ctx, kind, entries, Entry.glance, meta)
     items = [e.raw for e in entries]  # shared with the cache
@@ -61,7 +64,9 @@ async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Rep
     """A list of objects that are not stored."""
     if ctx.form.media == PROTOBUF:
         form, gates = ctx.form, ctx.server.gates
-        return await _protobuf_reply(ctx, kind, objects, lambda obj: protoencode.message(shown(obj, form), gates), {})
+        unknown = [None] * len(objects)
+        messages = await _encoded(ctx, objects, lambda obj: protoencode.message(shown(obj, form), gates), unknown)
+        return _protobuf_reply(ctx, kind, messages, {})
     return await _reply(ctx, kind, objects, lambda obj: obj, {})
 
 
@@ -73,22 +78,39 @@ def _whole_bytes_max(ctx: Context) -> int:
     return PRETTY_BYTES_MAX if wants_indentation(ctx) else CHUNK_BYTES
 
 
-async def _chunks(
-    head: bytes, items: Sequence[bytes], comma: bytes, tail: bytes, skip: int = 0
-) -> AsyncIterator[bytes]:
+async def _chunks(head: bytes, items: list[bytes], comma: bytes, tail: bytes, skip: int = 0) -> AsyncIterator[bytes]:
     """Join the items of a list into chunks of about CHUNK_BYTES. Each item loses its first `skip` bytes."""
     start = size = 0
-    for at, item in enumerate(items):
+    for at, length in enumerate(map(len, items)):
         if size > CHUNK_BYTES:
-            yield head + comma.join([one[skip:] for one in items[start:at]])
+            yield _joined(head, items[start:at], comma, skip)
             head, start, size = comma, at, 0
-        size += len(item)
-    yield head + comma.join([one[skip:] for one in items[start:]]) + tail
+        size += length
+    yield _joined(head, items[start:], comma, skip) + tail
 
 
-async def _protobuf_reply(
-    ctx: Context, kind: Kind, items: Sequence[T], message: Callable[[T], bytes], meta: Obj
-) -> Reply:
+def _joined(head: bytes, items: list[bytes], comma: bytes, skip: int) -> bytes:
+    pieces = [one[skip:] for one in items] if skip else items
+    pieces[0] = head + pieces[0]  # not before the whole, which would copy it again
+    return comma.join(pieces)
+
+
+async def _encoded(
+    ctx: Context, items: Sequence[T], encode: Callable[[T], bytes], known: Sequence[bytes | None]
+) -> list[bytes]:
+    """Encode the items whose bytes are not `known`, letting other requests run in between."""
+    messages, work = [], 0
+    for item, found in zip(items, known, strict=True):
+        messages.append(found or encode(item))
+        if not found:
+            work += 1 + len(messages[-1]) // ITEM_BYTES
+            if work >= SLICE_ITEMS:
+                await ctx.server.fairness.turns.pieces.turn()
+                work = 0
+    return messages
+
+
+def _protobuf_reply(ctx: Context, kind: Kind, messages: Sequence[bytes], meta: Obj) -> Reply:
     """A list in protobuf.
 
     Its length comes first, so all items are encoded before any is sent. Their bytes are shared with the cache.
@@ -97,13 +119,8 @@ async def _protobuf_reply(
     meta_field, item_field = (2, 1) if empty['apiVersion'] == 'meta.k8s.io/v1beta1' else (1, 2)
     raw_meta = protoencode.list_meta(meta, ctx.server.gates)
     parts = [protoencode.field_start(meta_field, len(raw_meta)), raw_meta]
-    work = 0
-    for raw in map(message, items):
+    for raw in messages:
         parts += protoencode.field_start(item_field, len(raw)), raw
-        work += 1 + len(raw) // ITEM_BYTES
-        if work >= SLICE_ITEMS:
-            await ctx.server.fairness.turns.pieces.turn()
-            work = 0
     size = sum(map(len, parts))
     head, tail = protoencode.envelope_start(empty['apiVersion'], empty['kind'], size), protoencode.ENVELOPE_END
     if size <= CHUNK_BYTES:

@@ -81,9 +81,14 @@ def shown(obj: Obj, form: Form) -> Obj:
     return {'kind': PARTIAL, 'apiVersion': form.meta_version, 'metadata': obj['metadata']} if form.transform else obj
 
 
+def protobuf_view(form: Form) -> str:
+    """The name under which entries keep their `protobuf_message`."""
+    return 'protobuf/metadata' if form.transform else 'protobuf'
+
+
 def protobuf_message(kind: Kind, entry: Entry, form: Form) -> bytes:
     """A served entry in protobuf, without the envelope. It is encoded once for all gets, lists and watches."""
-    name = 'protobuf/metadata' if form.transform else 'protobuf'
+    name = protobuf_view(form)
     return entry.view(
         name, lambda entry: protoencode.message(shown(served_obj(kind, entry), form), kind.strategy.gates)
     )

@@ -99,6 +99,10 @@ class Entry:
     def versioned(self) -> Versioned:
         return Versioned(self.key, self.value, self.rv)
 
+    def rendered(self, name: str) -> bytes | None:
+        """The form that `view` has made under this name, if any."""
+        return None if self._views is None else self._views.get(name)
+
     def view(self, name: str, render: Render) -> bytes:
         """A rendered form, made once per `name`."""
         views = self._views
