@@ -111,11 +111,8 @@ class Registry:
         """A stored value as an object in the version of `kind` that may be changed."""
         if kind.conversion is None:
             return decode(current.value, current.rv)
-        cached = self.cache.peek(current.key)
-        entry = (
-            cached if cached is not None and cached.rv == current.rv else Entry(current.key, current.value, current.rv)
-        )
-        return clone((await self._seen(kind, entry)).obj)
+        obj: Obj = orjson.loads((await self._seen(kind, self.cache.entry_of(current))).raw)
+        return obj
 
     # — create —
 
@@ -183,7 +180,7 @@ class Registry:
                 generated = bool(obj['metadata'].get('generateName'))
                 raise AlreadyExists.of(kind.resource, name, deleting=deleting, generated=generated) from e
             raise
-        return await self._seen(kind, Entry(key, stored.value, stored.rv))
+        return await self._seen(kind, self.cache.entry_of(stored))
 
     # — update —
 
@@ -243,7 +240,7 @@ class Registry:
             return Entry(key, await change(current), current.rv)
         ttl_s = self.ttl_s.get(kind.resource.qualified, 0)
         stored = await self.cache.update(key, change, ttl_s=ttl_s)
-        return await self._seen(kind, Entry(key, stored.value, stored.rv))
+        return await self._seen(kind, self.cache.entry_of(stored))
 
     async def _updated(
         self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write

@@ -260,6 +260,21 @@ class Cache:
         cache = self._resources.get(resource_prefix(key))
         return cache.entries.get(key) if cache is not None else None
 
+    def entry_of(self, stored: Versioned) -> Entry:
+        """The entry of a stored value: the cache's own, also if its event is still to come.
+
+        So the answer to a write, its event and later reads are converted and encoded once. Encoding a pod as protobuf
+        takes 15 % of its creation.
+        """
+        resource = self.resource(resource_prefix(stored.key))
+        is_coming = stored.rv > self.revision
+        entry = (resource.coming if is_coming else resource.entries).get(stored.key)
+        if entry is None or entry.rv != stored.rv or entry.value != stored.value:
+            entry = Entry(stored.key, stored.value, stored.rv)
+            if is_coming:
+                resource.coming[stored.key] = entry
+        return entry
+
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         if rv and rv != self.revision:
             return await self.storage.list(prefix, rv=rv, limit=limit, after=after)

@@ -22,6 +22,8 @@ class ResourceCache:
     def __init__(self, prefix: str, history: History) -> None:
         self.prefix = prefix
         self.entries: dict[str, Entry] = {}
+        self.coming: dict[str, Entry] = {}
+        """Entries of versions that the store has, and whose events have not arrived yet."""
         self.keys: list[str] = []
         self.hub = Hub()
         self.history = history
@@ -55,6 +57,7 @@ class ResourceCache:
 
     def replace(self, entries: dict[str, Entry]) -> None:
         self.entries, self.keys, self._by_node = entries, sorted(entries), None
+        self.coming.clear()
         self.changes += 1
 
     def apply(self, event: Event) -> int:
@@ -67,7 +70,9 @@ class ResourceCache:
             del self.keys[bisect_left(self.keys, event.key)]
             change = CacheEvent('DELETED', Entry(event.key, event.value or prev.value, event.rv), prev)
         else:
-            entry = Entry(event.key, event.value, event.rv)
+            entry = self.coming.pop(event.key, None)
+            if entry is None or entry.rv != event.rv or entry.value != event.value:
+                entry = Entry(event.key, event.value, event.rv)
             if prev is None:
                 insort(self.keys, event.key)
             self.entries[event.key] = entry

@@ -82,6 +82,24 @@ async def test_routed_watchers_get_the_same_events_as_filtering_every_event_give
     assert (resource.hub._groups, resource.hub._paths) == ({}, {})
 
 
+async def test_a_write_and_its_event_share_one_entry_whichever_comes_first(env):
+    cache = Cache(open_storage('memory://', env), env)
+    await cache.start()
+    values = [encode({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'p'}, 'spec': {'n': n}}) for n in (1, 2)]
+    early = await cache.create(f'{PODS}a/early', values[0])
+    overtaken = await cache.create(f'{PODS}a/twice', values[0])
+    late = await cache.update(overtaken.key, lambda _: asyncio.sleep(0, values[1]))
+    entry = cache.entry_of(early)
+    cache.entry_of(late)
+    running = tasks.start_detached('cache', cache.run())
+    await cache.fresh()
+    await tasks.stop(running)
+    assert (cache.peek(early.key), cache.entry_of(late)) == (entry, cache.peek(late.key))
+    assert [e.entry.versioned for e in cache.resource(PODS).history.since(0, PODS)] == [early, overtaken, late]
+    assert (cache.entry_of(overtaken).versioned, cache.resource(PODS).coming) == (overtaken, {})
+    await cache.close()
+
+
 async def test_a_watch_of_one_name_does_not_replay_longer_names(cache):
     start = cache.revision
     await put(cache, 'a', 'web-1')
