@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -42,22 +43,28 @@ def _field(decl: Decl, name: str, identifier: str) -> Type | None:
     return None if found is None else type_of_decl(found, f'{name}.{identifier}')
 
 
-def to_cel(props: Props | None, value: Any) -> Any:
-    """Convert a JSON value to the CEL value that its schema implies. A field that is null counts as absent."""
+def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any] | None = None) -> Any:
+    """Convert a JSON value to the CEL value that its schema implies. A field that is null counts as absent.
+
+    `made` keeps converted lists and maps by identity, so that the parts of one object are converted once.
+    """
     if props is None:
         return value
-    match value:
-        case int() if props.get('type') == 'number' and not props.get(INT_OR_STRING):
-            return float(value)
-        case str() if props.get('format') in _FORMATS:
-            try:
+    if isinstance(value, str):
+        if props.get('format') in _FORMATS:
+            with suppress(EvalError, ValueError):  # stored before the format was declared; a rule that uses it fails
                 return _FORMATS[props['format']](value)
-            except (EvalError, ValueError):  # stored before the format was declared; a rule that uses it fails
-                return value
-        case list():
-            items = [to_cel(props.get('items'), item) for item in value]
-            return Unordered(items, props.get(LIST_KEYS) or ()) if props.get(LIST_TYPE) in {'set', 'map'} else items
-        case dict():
-            named = props.get('properties') or {}
-            return {k: to_cel(child(props, k), v) for k, v in value.items() if v is not None or k not in named}
-    return value
+        return value
+    if not isinstance(value, dict | list):
+        is_float = isinstance(value, int) and props.get('type') == 'number' and not props.get(INT_OR_STRING)
+        return float(value) if is_float else value
+    made, key = {} if made is None else made, (id(props), id(value))
+    if key in made:
+        return made[key]
+    if isinstance(value, dict):
+        named = props.get('properties') or {}
+        made[key] = {k: to_cel(child(props, k), v, made) for k, v in value.items() if v is not None or k not in named}
+    else:
+        items = [to_cel(props.get('items'), item, made) for item in value]
+        made[key] = Unordered(items, props.get(LIST_KEYS) or ()) if props.get(LIST_TYPE) in {'set', 'map'} else items
+    return made[key]

@@ -11,8 +11,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
-import orjson
-
 from kapi.errors import InternalError
 from kapi.registry.encoding import unstored
 from kapi.schemas.structural import Structural
@@ -56,9 +54,10 @@ class VersionView:
         found = entry.served_as(self)
         if found is not None:
             return found
-        settled = self._settled(entry)
+        stored = _decoded(entry)
+        settled = self._settled(stored)
         if settled.get('apiVersion') == self._api_version:
-            return self._keep(entry, settled)
+            return self._keep(entry, None if entry.rv and settled is stored else settled)
         if self.simple:
             return self._keep(entry, {**settled, 'apiVersion': self._api_version})
         return None
@@ -68,7 +67,7 @@ class VersionView:
         found = [self.seen(e) for e in entries]
         missing = [i for i, e in enumerate(found) if e is None]
         if missing:
-            objects = [self._settled(entries[i]) for i in missing]
+            objects = [self._settled(_decoded(entries[i])) for i in missing]
             converted = await self._converter.convert(objects, self._api_version)
             for i, obj in zip(missing, converted, strict=True):
                 found[i] = self._keep(entries[i], obj)
@@ -91,20 +90,22 @@ class VersionView:
             converted['metadata']['resourceVersion'] = version
         return converted
 
-    def _settled(self, entry: Entry) -> Obj:
-        obj: Obj = entry.obj if entry.rv else orjson.loads(entry.value)
+    def _settled(self, obj: Obj) -> Obj:
         schema = self._schemas.get(obj.get('apiVersion', ''))
         return schema.settled(obj) if schema is not None else obj
 
-    def _keep(self, entry: Entry, obj: Obj) -> Entry:
-        same = entry.rv and obj is entry.obj
-        made = (
-            entry if same else Entry(entry.key, unstored(obj, 'selfLink' if entry.rv else 'resourceVersion'), entry.rv)
-        )
+    def _keep(self, entry: Entry, obj: Obj | None) -> Entry:
+        """Remember that this version shows the entry as `obj`; None if it shows it as it is stored."""
+        kept = 'selfLink' if entry.rv else 'resourceVersion'
+        made = entry if obj is None else Entry(entry.key, unstored(obj, kept), entry.rv)
         entry.keep_served(self, made)
         if made is not entry:
             made.keep_served(self, made)
         return made
+
+
+def _decoded(entry: Entry) -> Obj:
+    return entry.glance() if entry.rv else entry.decoded
 
 
 def check_converted(before: Obj, after: Any, api_version: str) -> Obj:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import partial
 from typing import Any
 
 import orjson
@@ -115,6 +115,21 @@ def _compiled(props: Props) -> RuleNode | None:
     return node if node.rules or inner else None
 
 
+class _Once:
+    """A test that runs at most once. Most are never run, and `functools.cache` takes as long to set up as a rule."""
+
+    __slots__ = ('_result', '_test')
+
+    def __init__(self, test: Callable[[], bool]) -> None:
+        self._test = test
+        self._result: bool | None = None
+
+    def __call__(self) -> bool:
+        if self._result is None:
+            self._result = self._test()
+        return self._result
+
+
 class Evaluation:
     """One evaluation of the rules on an object. They share a cost budget.
 
@@ -127,11 +142,13 @@ class Evaluation:
         self._ratchet, self._sound = ratchet, sound
         self._budget = Budget()
         self._stopped = False
+        self._converted: dict[tuple[int, int], Any] = {}
         self._broken: list[Invalid] = []
         self.spared: list[Invalid] = []
 
     def run(self, node: RuleNode, new: Any, old: Any, at: str = '') -> list[Invalid]:
         """Broken rules, outermost first. `old` is MISSING on create and where elements cannot be correlated."""
+        self._converted.clear()  # its keys are the identities of another object's parts
         self._visit(node, new, old, at, bool)
         return self._broken
 
@@ -146,10 +163,10 @@ class Evaluation:
         if known and not node.mentions_old:
             return
         if self._ratchet and old is not MISSING:
-            same = cache(partial(unchanged, node.props, new, old))
+            same = _Once(partial(unchanged, node.props, new, old))
         if rules := [rule for rule in node.rules if rule.mentions_old or not known]:
-            given = to_cel(node.props, new)
-            before = NONE if old is MISSING or old is None else Maybe(to_cel(node.props, old))
+            given = to_cel(node.props, new, self._converted)
+            before = NONE if old is MISSING or old is None else Maybe(to_cel(node.props, old, self._converted))
             for rule in rules:
                 if not self._stopped and (before.present or not rule.transition):
                     names = {'self': given, 'oldSelf': before if rule.optional_old else before.value}

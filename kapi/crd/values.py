@@ -47,8 +47,8 @@ class Values:
         self._gates = gates
 
     @cached_property
-    def _unique_lists(self) -> bool:
-        return _has_unique_lists(self.props)
+    def _unique(self) -> Props | None:
+        return _towards_unique_lists(self.props)
 
     @cached_property
     def _validator(self) -> Any:
@@ -69,12 +69,39 @@ class Values:
 
     def repetitions(self, new: Any, old: Any = MISSING) -> list[Invalid]:
         """Errors for duplicates in a set or a keyed list. If the stored object has a duplicate, all are tolerated."""
-        found = list(_repeated(self.props, new)) if self._unique_lists else []
-        return [] if found and any(_repeated(self.props, old)) else found
+        if self._unique is None or not _repeats(self._unique, new):
+            return []
+        return [] if _repeats(self._unique, old) else list(_repeated(self.props, new))
 
 
-def _has_unique_lists(props: Props) -> bool:
-    return props.get(LIST_TYPE) in {'map', 'set'} or any(_has_unique_lists(c) for c in children(props))
+def _towards_unique_lists(props: Props) -> Props | None:
+    """The part of a schema that leads to its sets and keyed lists; None if it has none."""
+    kept = {word: props[word] for word in (LIST_TYPE, LIST_KEYS) if word in props and _is_unique(props)}
+    for word in ('additionalProperties', 'items'):
+        if isinstance(props.get(word), dict) and (below := _towards_unique_lists(props[word])):
+            kept[word] = below
+    named = {k: _towards_unique_lists(p) for k, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
+    return kept | {'properties': named} if kept or any(named.values()) else None
+
+
+def _is_unique(props: Props) -> bool:
+    return props.get(LIST_TYPE) in {'map', 'set'}
+
+
+def _repeats(towards: Props, value: Any) -> bool:
+    """Whether `_repeated` finds something. That walk visits all fields, and takes 5 % of a create."""
+    if isinstance(value, dict):
+        named, others = towards['properties'], towards.get('additionalProperties')
+        for key, item in value.items():
+            if (below := named.get(key, others)) and _repeats(below, item):
+                return True
+    elif isinstance(value, list):
+        if towards.get(LIST_TYPE) == 'map' and not all(isinstance(item, dict | None) for item in value):
+            return True
+        if LIST_TYPE in towards and len(value) > 1 and len({_key(towards, item) for item in value}) < len(value):
+            return True
+        return 'items' in towards and any(_repeats(towards['items'], item) for item in value)
+    return False
 
 
 def json_schema(props: Props, formats: dict[str, Callable[[str], bool]], gates: Gates) -> dict[str, Any]:
@@ -358,7 +385,7 @@ def places(props: Props, value: Any, at: str = '') -> Iterator[tuple[Props, Any,
 
 def _repeated(root: Props, obj: Any) -> Iterator[Invalid]:
     for props, value, at in places(root, obj):
-        if not isinstance(value, list) or props.get(LIST_TYPE) not in {'set', 'map'}:
+        if not isinstance(value, list) or not _is_unique(props):
             continue
         if props[LIST_TYPE] == 'map' and (odd := [i for i, v in enumerate(value) if not isinstance(v, dict | None)]):
             why = 'must be an object for an array of list-type map'

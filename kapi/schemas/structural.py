@@ -136,6 +136,7 @@ class Shape:
         fields = {key: p for key, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
         self._properties = fields
         self._known = {*fields, *(TYPE_META if root or props.get(EMBEDDED) else ())}
+        self._is_embedded = bool(props.get(EMBEDDED)) and not root
         self._open = 'additionalProperties' in props or bool(props.get(PRESERVE))
         self._defaults = {k: orjson.dumps(p['default']) for k, p in fields.items() if p.get('default') is not None}
 
@@ -161,21 +162,25 @@ class Shape:
         False means that they may.
         """
         if type(value) is list:
-            items = self._items
-            return items is None or all(items.is_clean(item, defaulted=defaulted) for item in value)
+            if (items := self._items) is not None:
+                for item in value:
+                    if type(item) is not str and not items.is_clean(item, defaulted=defaulted):
+                        return False
+            return True
         if type(value) is not dict:
             return value is not None and not isinstance(value, Pairs) and not _is_whole_float(value)
-        if self.props.get(EMBEDDED) and not self._root:
+        if self._is_embedded or not (self._open or self._known.issuperset(value)):
             return False
-        if not (self._open or self._known.issuperset(value)) or (defaulted and self._defaults.keys() - value.keys()):
+        if defaulted and self._defaults and not self._defaults.keys() <= value.keys():
             return False
         for key, item in value.items():
-            if item is None or (type(item) is float and item.is_integer()):
-                return False
-            if type(item) not in _NESTED or (self._root and key == 'metadata'):
+            if type(item) is str:
                 continue
-            below = self._fields.get(key) or self._values
-            if below is not None and not below.is_clean(item, defaulted=defaulted):
+            if type(item) in _NESTED:
+                below = None if self._root and key == 'metadata' else self._fields.get(key) or self._values
+                if below is not None and not below.is_clean(item, defaulted=defaulted):
+                    return False
+            elif item is None or (type(item) is float and item.is_integer()):
                 return False
         return True
 
