@@ -79,7 +79,7 @@ class _Mirror(Informer):
             self._source.on_change(lambda old, new: self.apply([Delete(old or {}) if new is None else Put(new)]))
             self.live.set()
 
-    def _condensed(self, obj: Obj) -> Obj:
+    def _condensed(self, key: str, obj: Obj) -> Obj:
         """Return the object unchanged, since the mirror shares its objects with the source informer."""
         return obj
 
