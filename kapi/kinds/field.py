@@ -352,6 +352,11 @@ def repeated(fields: Iterable[Field], *keys: str) -> Iterator[Field]:
         seen.add(identity)
 
 
+def repeats(items: Sequence[Obj], key: str) -> bool:
+    """Whether `repeated` would find any of these plain items by `key`. It needs no cursors."""
+    return len(items) > 1 and len({item.get(key) or None for item in items}) < len(items)
+
+
 def unique(items: Iterable[Field], key: str = '') -> None:
     """Report each repeated item, or each repetition of the non-empty child `key`."""
     if isinstance(items, (Field, tuple)) and len(items) < 2:

@@ -10,7 +10,7 @@ from kapi.registry.write import Write
 from kapi.storage.base import VALUE_BYTES_MAX
 from kapi.storage.codec import encode
 from kcore.meta.equality import equal
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, annotations_of, labels_of
 
 
 async def encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
@@ -51,5 +51,7 @@ def unless_same(value: bytes, stored: bytes, new: Obj, old: Obj) -> bytes:
     if len(value) != len(stored) or value == stored:
         return value
     if new.get('status') != old.get('status') or new.get('spec') != old.get('spec'):
+        return value
+    if labels_of(new) != labels_of(old) or annotations_of(new) != annotations_of(old):
         return value
     return stored if equal(orjson.loads(value), orjson.loads(stored)) else value

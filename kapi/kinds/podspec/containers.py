@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from kapi.kinds import formats
-from kapi.kinds.field import Field, repeated, unique
+from kapi.kinds.field import Field, repeated, repeats, unique
 from kapi.kinds.podspec.claims import check_used_claims
 from kapi.kinds.podspec.defaults import PROBES
 from kapi.kinds.podspec.environment import check_env, check_env_from
@@ -86,8 +86,12 @@ def _ports(ports: Field) -> None:
         unique([port for port in ports if not names.port_name(port.get('name') or '')], 'name')
     for port in ports:
         port.has('containerPort')
-        for field in port.filled('name', 'containerPort', 'hostPort'):
-            field.port()
+        given = port.value
+        if given.get('name'):
+            port.has_name('name', names.port_name)
+        for key in ('containerPort', 'hostPort'):
+            if not 0 <= (given.get(key) or 0) < 2**16:
+                port[key].port()
         port.has_choice('protocol', PROTOCOLS)
 
 
@@ -101,8 +105,9 @@ def _host_ports(containers: Sequence[Field]) -> None:
 
 def _mounts(container: Field, volumes: Mapping[str, Obj]) -> None:
     mounts = container.each('volumeMounts')
-    for path in repeated([mount['mountPath'] for mount in mounts]) if len(mounts) > 1 else ():
-        path.invalid('must be unique')
+    if repeats(container.get('volumeMounts') or (), 'mountPath'):
+        for path in repeated([mount['mountPath'] for mount in mounts]):
+            path.invalid('must be unique')
     for mount in mounts:
         if mount.get('name') not in volumes:
             mount['name'].require()
@@ -175,12 +180,12 @@ def _probes_and_hooks(container: Field, spec: Field) -> None:
         probe.not_negative(
             'initialDelaySeconds', 'timeoutSeconds', 'periodSeconds', 'successThreshold', 'failureThreshold'
         )
-        grace = probe['terminationGracePeriodSeconds']
-        grace.at_least(1, 'must be greater than 0')
-        if probe.key != 'readinessProbe':
+        for grace in probe.present('terminationGracePeriodSeconds'):
+            grace.at_least(1, 'must be greater than 0')
+            if probe.key == 'readinessProbe':
+                grace.invalid('must not be set for readinessProbes')
+        if probe.key != 'readinessProbe' and probe.get('successThreshold') != 1:
             probe['successThreshold'].between(1, 1, 'must be 1')
-        elif grace.given:
-            grace.invalid('must not be set for readinessProbes')
     for hook in container['lifecycle'].present('postStart', 'preStop') if container.get('lifecycle') else ():
         _handler(hook)
         limit = spec['terminationGracePeriodSeconds'].number

@@ -72,7 +72,7 @@ def default_template(template: Obj | None, gates: Gates) -> None:
 
 def drop_init_annotations(template: Obj) -> None:
     """Remove the annotations that declared init containers before the spec had a field for them."""
-    if notes := annotations_of(template):
+    if (notes := annotations_of(template)) and not notes.keys().isdisjoint(_INIT_ANNOTATIONS):
         for key in _INIT_ANNOTATIONS:
             notes.pop(key, None)
         if not notes:

@@ -32,13 +32,14 @@ def pod_spec_of(container: Field) -> Field:
 
 def check_container_security(context: Field) -> None:
     _shared(context)
-    context['procMount'].one_of('Default', 'Unmasked')
-    if context.get('procMount') == 'Unmasked' and pod_spec_of(context.parent).get('hostUsers') is not False:
-        context['procMount'].invalid('`hostUsers` must be false to use `Unmasked`')
+    for mount in context.present('procMount'):
+        mount.one_of('Default', 'Unmasked')
+        if mount.value == 'Unmasked' and pod_spec_of(context.parent).get('hostUsers') is not False:
+            mount.invalid('`hostUsers` must be false to use `Unmasked`')
     if context.get('allowPrivilegeEscalation') is False:
-        if context['privileged']:
+        if context.get('privileged'):
             context.invalid('cannot set `allowPrivilegeEscalation` to false and `privileged` to true')
-        if 'CAP_SYS_ADMIN' in context['capabilities']['add']:
+        if 'CAP_SYS_ADMIN' in ((context.get('capabilities') or {}).get('add') or ()):
             context.invalid('cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN')
 
 

@@ -3,23 +3,27 @@
 from __future__ import annotations
 
 from kapi.kinds.field import Field
-from kapi.kinds.podspec.defaults import CONTAINER_LISTS
+from kapi.kinds.podspec.defaults import containers_of
 from kapi.kinds.podspec.placement import pod_affinity_terms
 
 CONTAINERS_MAX, VOLUMES_MAX, MOUNTS_MAX, HOST_PORTS_MAX, TERMS_MAX = 128, 1_024, 4_096, 1_024, 100
 
 
 def check_sizes(spec: Field) -> None:
-    containers = [container for key in CONTAINER_LISTS for container in spec.get(key) or ()]
-    ports = sum('hostPort' in port for container in containers for port in container.get('ports') or ())
-    terms = len([*pod_affinity_terms(spec['affinity'])]) if spec.get('affinity') else 0
+    given = spec.value
+    containers, mounts, ports = containers_of(given), 0, 0
+    for container in containers:
+        mounts += len(container.get('volumeMounts') or ())
+        for port in container.get('ports') or ():
+            ports += 'hostPort' in port
+    terms = len([*pod_affinity_terms(spec['affinity'])]) if given.get('affinity') else 0
     for count, limit, what in (
         (len(containers), CONTAINERS_MAX, 'containers of all kinds'),
-        (len(spec.get('volumes') or ()), VOLUMES_MAX, 'volumes'),
-        (sum(len(container.get('volumeMounts') or ()) for container in containers), MOUNTS_MAX, 'volume mounts'),
+        (len(given.get('volumes') or ()), VOLUMES_MAX, 'volumes'),
+        (mounts, MOUNTS_MAX, 'volume mounts'),
         (ports, HOST_PORTS_MAX, 'host ports'),
         (terms, TERMS_MAX, 'terms of pod affinity and anti-affinity'),
-        (len(spec.get('topologySpreadConstraints') or ()), TERMS_MAX, 'topology spread constraints'),
+        (len(given.get('topologySpreadConstraints') or ()), TERMS_MAX, 'topology spread constraints'),
     ):
         if count > limit:
             spec.forbidden(f'the pod has {count} {what}, the limit is {limit}')

@@ -63,7 +63,7 @@ def _files(source: Field, name_key: str) -> None:
     """Validate a source that maps keys or pod fields to files. Errors in a pod field's item do not name the item."""
     if source.key != 'downwardAPI':
         source.has(name_key)
-    for item in source['items']:
+    for item in source.each('items'):
         if source.key == 'downwardAPI':
             _downward_file(file := source.holding(item.value))
         else:

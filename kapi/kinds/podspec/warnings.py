@@ -7,7 +7,7 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds.core.claim_spec import warn_claim_spec
 from kapi.kinds.core.storage_sources import warn_storage_source
-from kapi.kinds.field import Field, Root, repeated
+from kapi.kinds.field import Field, Root, repeated, repeats
 from kapi.kinds.podspec.annotated import (
     APPARMOR,
     APPARMOR_DEPRECATED,
@@ -79,19 +79,15 @@ def warn_pod(pod: Field) -> None:
         _lists(spec)
     for container in containers:
         warn_fractional_bytes(*container['resources'].present('limits', 'requests'))
-        for variable in repeated(container['env'], 'name') if _repeats_a_name(container.get('env') or ()) else ():
+        for variable in repeated(container['env'], 'name') if repeats(container.get('env') or (), 'name') else ():
             name, value = variable['name'].text, variable['value'].text
             if f'$({name})' not in value or value == f'$({name})':
                 variable.warn(f'hides previous definition of "{name}", which may be dropped when using apply')
     ports = [port for container in containers for port in container.get('ports') or ()]
     if len(ports) > 1 or (ports and 'hostIP' in ports[0]):
         _ports([port for container in containers for port in container.each('ports')])
-    if (grace := spec['terminationGracePeriodSeconds']).number < 0:
-        grace.warn('must be >= 0; negative values are invalid and will be treated as 1')
-
-
-def _repeats_a_name(items: Sequence[Obj]) -> bool:
-    return len(items) > 1 and len({item.get('name') or None for item in items}) < len(items)
+    if (spec.get('terminationGracePeriodSeconds') or 0) < 0:
+        spec['terminationGracePeriodSeconds'].warn('must be >= 0; negative values are invalid and will be treated as 1')
 
 
 def _placement(spec: Field) -> None:
@@ -142,6 +138,8 @@ def _volume(volume: Field) -> None:
     if 'ephemeral' in volume.value:
         warn_claim_spec(volume['ephemeral']['volumeClaimTemplate']['spec'])
     for source in volume.present(*_FILE_SOURCES):
+        if 'items' not in source.value and 'sources' not in source.value:
+            continue
         title, parts = f'volume "{volume.get("name")}" ({_describe(source.key, source.value)})', source.get('sources')
         if source.key != 'projected':
             files = [(item.get('path', ''), '') for item in source.get('items') or ()]
