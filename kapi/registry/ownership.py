@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+import orjson
+
 from kapi import addons
 from kapi.errors import BadRequest, Conflict
+from kapi.memo import Memo
 from kapi.registry.alias import to_served, to_stored
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
@@ -14,9 +17,11 @@ from kapi.registry.write import Write
 from kapi.schemas.normal import zero
 from kcore.env import Env
 from kcore.meta import fields
-from kcore.meta.gvk import Resource
+from kcore.meta.gvk import PODS, Resource
+from kcore.meta.managers import entry_of
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
+from kcore.meta.times import format_time
 
 UNKNOWN = 'unknown'
 
@@ -30,6 +35,8 @@ class Ownership:
         self._catalog = catalog
         self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
         """The cached schema and ownable fields of built-in kinds, by apiVersion, kind and subresource."""
+        self._replicas: Memo[bytes, bytes] = Memo()
+        """The FieldsV1 of recent new pods without a name, by their JSON. It saves a tenth of a replica's creation."""
 
     def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
         """Make the writer the manager of the fields that it changes.
@@ -50,8 +57,17 @@ class Ownership:
             new, old = to_served(kind, new), old and to_served(kind, old)
         node, endpoint = self._endpoint(kind, write)
         who, now = _manager(kind, write), self._env.clock.wall()
-        if entries := fields.record_update(old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint):
+        is_replica = (
+            old is None and kind.resource is PODS and 'name' not in metadata and 'managedFields' not in metadata
+        )
+        key = orjson.dumps(new) if is_replica else None
+        if key and (owned := self._replicas.get(key)):
+            metadata['managedFields'] = [entry_of(who, format_time(now), orjson.loads(owned))]
+        elif entries := fields.record_update(old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint):
             metadata['managedFields'] = entries
+            if key:
+                owned = orjson.dumps(entries[0]['fieldsV1'])
+                self._replicas.keep(key, owned, value_bytes=len(owned))
         else:
             metadata.pop('managedFields', None)
 

@@ -28,6 +28,7 @@ from kapi.kinds.podspec.defaults import (
 )
 from kapi.kinds.podspec.placement import merge_label_keys
 from kapi.kinds.podspec.pod_resources import default_pod_resources
+from kapi.kinds.podspec.replicas import once_for_replicas
 from kapi.kinds.podspec.spec import check_pod_spec
 from kapi.kinds.podspec.volumes import check_volumes_of_pod
 from kapi.kinds.podspec.warnings import warn_name, warn_pod
@@ -108,7 +109,7 @@ class PodStrategy(BuiltinStrategy):
     def check(self, obj: Field) -> None:
         _annotations(obj)
         spec = obj['spec']
-        check_pod_spec(spec)
+        _check_spec(obj)
         check_volumes_of_pod(obj)
         if spec.get('resourceClaims') and MIRROR in annotations_of(obj.value):
             obj.entry('').forbidden('static pods do not support resource claims')
@@ -142,7 +143,7 @@ class PodStrategy(BuiltinStrategy):
     def warn(self, obj: Field) -> None:
         if obj.old is None:
             warn_name(obj, "the Pod's hostname")
-            warn_pod(obj)
+            (warn_pod if has_interpreted_annotation(obj.value) else _warn_of_spec)(obj)
 
     def grace_period_s(self, obj: Obj, requested_s: int | None) -> int:
         """The request's grace period, or else the spec's. An unscheduled or finished pod gets none."""
@@ -185,6 +186,8 @@ def _annotations(pod: Field) -> None:
         check_pod_annotations(pod['metadata']['annotations'], pod['spec'])
 
 
+_check_spec = once_for_replicas(lambda pod: check_pod_spec(pod['spec']))
+_warn_of_spec = once_for_replicas(warn_pod)
 STRATEGY = PodStrategy()
 
 

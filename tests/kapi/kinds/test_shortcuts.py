@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import re
-from itertools import product
+from itertools import count, product
 
 import pytest
 
 from kapi.admission.plugins.service_account import TOKEN_PROJECTION
+from kapi.authn.user import SYSTEM
 from kapi.kinds import formats, resources
 from kapi.kinds.core.pod import KIND, PodStrategy
 from kapi.kinds.field import Root
-from kapi.kinds.podspec import annotated, volumes, warnings
+from kapi.kinds.podspec import annotated, replicas, volumes, warnings
 from kapi.registry.normal import normalise
+from kapi.registry.write import Write
 from kapi.schemas import schema_for
 from kapi.storage.codec import clone
-from kcore.features.gates import DEFAULT
+from kcore.features.gates import DEFAULT, gates_of
 from tests.kapi.objects import value_of
 
 PODS = '/api/v1/namespaces/default/pods'
@@ -88,3 +91,64 @@ async def test_a_patch_of_the_metadata_that_shares_the_rest_of_the_pod_gets_the_
     shared = await answers()
     monkeypatch.setattr(PodStrategy, 'spares_equal_parts', False)
     assert shared == await answers()
+
+
+def variants(value):
+    """Copies of a value in which one text or number is another, valid or not."""
+    if isinstance(value, dict):
+        yield from (value | {key: other} for key in value for other in variants(value[key]))
+    elif isinstance(value, list):
+        yield from ([*value[:i], other, *value[i + 1 :]] for i in range(len(value)) for other in variants(value[i]))
+    else:
+        yield from (-1, 81) if isinstance(value, int) else ('b', 'B b')
+
+
+async def test_replicas_get_the_answers_of_pods_that_are_not_remembered(api, world, monkeypatch):
+    token, note = 'kube-api-access-bcdfg', 'scheduler.alpha.kubernetes.io/critical-pod'
+    container = {
+        'name': 'a', 'image': 'a', 'ports': [{'containerPort': 80}], 'env': [{'name': 'a'}, {'name': 'b'}],
+        'volumeMounts': [{'name': token, 'mountPath': '/a'}],
+    }  # fmt: skip
+    spec = {'containers': [container], 'volumes': [{'name': 'a'}, {'name': token}]}
+    plain = {'metadata': {'generateName': 'a', 'labels': {'a': 'a'}}, 'spec': spec}
+    twice = {'volumes': [{'name': token}] * 2}
+    pods = [plain, *variants(plain), plain | {'spec': spec | twice}, plain | {'spec': spec | {'hostIPC': True}}]
+    pods += [plain | {'metadata': {'generateName': 'a', 'annotations': {key: 'a'}}} for key in (note, annotated.MIRROR)]
+
+    async def answer(pod, manager):
+        world.server.env.rng.seed(1)
+        reply = await api.post(f'{PODS}?dryRun=All&fieldManager={manager}', pod)
+        return re.sub(r'"(uid|time|creationTimestamp)":"[^"]+"', '', reply.text), reply.headers.getall('Warning', ())
+
+    remembered = [[await answer(pod, manager) for manager in 'ab'] for pod in pods]
+    monkeypatch.setattr(replicas, '_digest', lambda _, new=count(): next(new))  # noqa: B008
+    monkeypatch.setattr(world.server.registry.ownership._replicas, 'get', lambda _: None)
+    assert remembered == [[await answer(pod, manager) for manager in 'ab'] for pod in pods]
+
+
+def test_replicas_that_differ_in_the_name_of_their_tokens_volume_are_checked_once_for_each_set_of_gates():
+    checked = []
+    check = replicas.once_for_replicas(checked.append)
+    for suffix, gates in (('bbbbb', DEFAULT), ('ccccc', DEFAULT), ('ddddd', gates_of('1.33'))):
+        spec = {'volumes': [{'name': f'kube-api-access-{suffix}'}]}
+        check(Root({'metadata': {'generateName': 'a'}, 'spec': spec}, gates=gates))
+    assert [pod.gates for pod in checked] == [DEFAULT, gates_of('1.33')]
+
+
+async def test_writes_in_step_take_each_step_together(api, world, monkeypatch):
+    steps = []
+
+    def noting(name):
+        step = getattr(PodStrategy, name)
+        monkeypatch.setattr(PodStrategy, name, lambda *args: steps.append(name) or step(*args))
+
+    noting('default'), noting('prepare')
+    await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
+    await world.server.cache.fresh()  # a pod would wait for its account, which is a step too
+    await asyncio.gather(*(world.server.registry.create(KIND, 'default', *write_of(n)) for n in 'ab'))
+    assert steps == ['default', 'default', 'prepare', 'prepare']
+
+
+def write_of(name):
+    spec = {'serviceAccountName': 'default', 'containers': [{'name': 'c', 'image': 'i'}]}
+    return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name}, 'spec': spec}, Write(SYSTEM, in_step=True)

@@ -1,0 +1,47 @@
+"""Skips the checks of a new pod's spec that an equal spec has passed. This saves a sixth of a replica's creation.
+
+Only pods with a `generateName` count as replicas, so that no other pod pays for the digest.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Callable
+
+import orjson
+
+from kapi.admission.plugins.service_account import VOLUME_PREFIX
+from kapi.kinds.field import Field
+from kcore.features.gates import Gates
+from kcore.meta.objects import Obj
+
+SPECS_MAX = 2_048
+"""The most digests that a check keeps. It forgets them all when it has this many."""
+_TOKEN_VOLUME = re.compile(f'{VOLUME_PREFIX}[a-z0-9]{{5}}')
+
+
+def once_for_replicas(check: Callable[[Field], None]) -> Callable[[Field], None]:
+    """Wrap the check of a whole pod that reads nothing but the spec and the gates. Only a pass is remembered."""
+    passed: set[tuple[bytes, Gates]] = set()
+
+    def checked(pod: Field) -> None:
+        if pod.old is not None or 'generateName' not in pod.value['metadata']:
+            check(pod)
+        elif (key := (_digest(pod.value['spec']), pod.gates)) not in passed:
+            before = pod.reported
+            check(pod)
+            if len(passed) >= SPECS_MAX:
+                passed.clear()
+            if pod.reported == before:
+                passed.add(key)
+
+    return checked
+
+
+def _digest(spec: Obj) -> bytes:
+    """A digest of the spec. The random name of the token's volume is replaced by a byte that JSON never has."""
+    text = orjson.dumps(spec)
+    if (volumes := spec.get('volumes')) and _TOKEN_VOLUME.fullmatch(name := volumes[-1].get('name') or ''):
+        text = text.replace(name.encode(), b'\0')
+    return hashlib.sha256(text).digest()
