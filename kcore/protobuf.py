@@ -13,6 +13,8 @@ class ProtobufError(ValueError):
 
 
 def varint(value: int) -> bytes:
+    if value <= 0x7F:
+        return value.to_bytes()
     out = bytearray()
     while value > 0x7F:
         out.append(value & 0x7F | 0x80)

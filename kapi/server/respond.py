@@ -25,6 +25,7 @@ from kapi.server.connection import Answer, Connection
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.http2 import Exchange
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
+from kapi.storage.base import FutureRevision
 from kapi.storage.entries import Entry
 from kcore import goyaml
 from kcore.features.gates import Gates
@@ -192,9 +193,8 @@ async def _after_watchers(ctx: Context, rv: int) -> None:
 
     Otherwise a Go controller begins its next pass with the old object in its cache, and its next update conflicts.
     """
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(EVENT_WAIT_S):
-            await ctx.server.cache.reach(rv)
+    with contextlib.suppress(FutureRevision):
+        await ctx.server.cache.reach(rv, within_s=EVENT_WAIT_S)
 
 
 def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:

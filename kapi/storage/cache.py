@@ -200,8 +200,8 @@ class Cache:
             cache = self._resources[prefix] = ResourceCache(prefix, History(self._base, self._remembered))
         return cache
 
-    async def reach(self, rv: int) -> None:
-        """Wait until the cache reflects `rv`. Raises FutureRevision after FUTURE_WAIT_S."""
+    async def reach(self, rv: int, *, within_s: float = 0) -> None:
+        """Wait until the cache reflects `rv`. Raises FutureRevision after `within_s`, by default FUTURE_WAIT_S."""
         if rv <= self.revision:
             return
         loop = asyncio.get_running_loop()
@@ -215,7 +215,7 @@ class Cache:
             timer = loop.call_later(FUTURE_WAIT_S - NUDGE_S, wake, [future])
             self.storage.nudge()
 
-        timer = loop.call_later(NUDGE_S, nudge)
+        timer = loop.call_later(within_s, wake, [future]) if within_s else loop.call_later(NUDGE_S, nudge)
         try:
             await future
             if rv > self.revision:

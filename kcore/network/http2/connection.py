@@ -10,7 +10,7 @@ from kcore.network.http2 import fields, frames
 from kcore.network.http2.compression import Decoder
 from kcore.network.http2.fields import Fields
 from kcore.network.http2.frames import END_STREAM, HEAD, ID_MASK, Code, StreamViolation, Violation, frame
-from kcore.network.http2.streams import FLUSH_BYTES, Limits, Output, Stream
+from kcore.network.http2.streams import DATA_BYTES_MAX, Limits, Output, Stream
 
 HEAD_BYTES_MAX = 128 * 1024
 """The size limit of a block of headers, before and after decompression."""
@@ -241,7 +241,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def _on_settings(self, values: dict[int, int]) -> None:
         output, self._has_settings = self._output, True
-        output.frame_bytes_max = min(values.get(frames.MAX_FRAME_SIZE, output.frame_bytes_max), FLUSH_BYTES)
+        output.frame_bytes_max = min(values.get(frames.MAX_FRAME_SIZE, output.frame_bytes_max), DATA_BYTES_MAX)
         if change := values.get(frames.INITIAL_WINDOW_SIZE, output.first_window) - output.first_window:
             output.first_window += change
             try:

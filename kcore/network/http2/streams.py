@@ -14,7 +14,9 @@ from kcore.network.http2.frames import DATA, FRAME_BYTES_MAX, Code, StreamViolat
 STREAM_WINDOW = 256 * 1024
 """Bytes of a request's body that the client may send ahead of the application."""
 FLUSH_BYTES = 64 * 1024
-"""Less than this waits for the end of the event-loop iteration, so that all streams share one write."""
+"""Less than this waits for the end of the event-loop iteration, so that all streams share one write.
+TLS would split a larger write."""
+DATA_BYTES_MAX = FLUSH_BYTES - frames.HEAD.size
 CREDIT_MAX, CREDIT_PER_S = 2_000, 500
 """The client's budget of frames that are neither a request nor its body.
 What the server sends earns more, for window updates and pings."""
@@ -55,7 +57,7 @@ class Output:
         self.limits, self.on_closed = limits, on_closed
         self.window = self.first_window = frames.FIRST_WINDOW
         self.frame_bytes_max = FRAME_BYTES_MAX
-        """The size of our DATA frames: what the peer accepts, up to FLUSH_BYTES."""
+        """The size of our DATA frames: what the peer accepts, up to DATA_BYTES_MAX."""
         self.ready: OrderedDict[Stream, None] = OrderedDict()
         self.is_full = False
         self.backlog = 0
@@ -67,12 +69,14 @@ class Output:
         self._table_size = fields.NO_TABLE
 
     def add(self, data: bytes) -> None:
+        if self.is_full:
+            self.backlog += len(data)
+        if self._size + len(data) > FLUSH_BYTES:
+            self.flush()
         if not self._parts:
             self.loop.call_soon(self.flush)
         self._parts.append(data)
         self._size += len(data)
-        if self.is_full:
-            self.backlog += len(data)
         if self._size >= FLUSH_BYTES:
             self.flush()
 

@@ -14,7 +14,7 @@ from kapi.registry.options import ListOptions
 from kapi.registry.selection import select
 from kapi.storage import batching
 from kapi.storage.barrier import Barrier
-from kapi.storage.base import StorageUnavailable
+from kapi.storage.base import FutureRevision, StorageUnavailable
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kapi.storage.urls import open_storage
@@ -91,6 +91,8 @@ async def test_a_write_and_its_event_share_one_entry_whichever_comes_first(env):
     late = await cache.update(overtaken.key, lambda _: asyncio.sleep(0, values[1]))
     entry = cache.entry_of(early)
     cache.entry_of(late)
+    with pytest.raises(FutureRevision):
+        await cache.reach(late.rv, within_s=0.001)
     running = tasks.start_detached('cache', cache.run())
     await cache.fresh()
     await tasks.stop(running)
