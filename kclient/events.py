@@ -313,7 +313,7 @@ class EventRecorder:
                 async with asyncio.timeout(FLUSH_S):
                     await self._send_waiting()
         finally:
-            if lost := len(self._queue) + sum(map(len, (*self._objects, *self._interrupted))):
+            if lost := len(self._queue) + sum(map(len, self._objects)) + sum(map(len, self._interrupted)):
                 self.dropped += lost
                 log.warning('events lost at the end', count=lost)
 

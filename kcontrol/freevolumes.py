@@ -105,7 +105,8 @@ def _tags(volume: Obj) -> set[_Tag]:
 
 def _places(volume: Obj) -> Iterator[_Tag]:
     """Each node that can reach the volume has one of these tags."""
-    for term in get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms') or ({},):
+    terms: list[Obj] = get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms') or [{}]
+    for term in terms:
         fields = (rule for rule in term.get('matchFields') or () if rule['key'] == _NAME)
         rules = [rule for rule in (*fields, *(term.get('matchExpressions') or ())) if rule['operator'] == 'In']
         if narrowest := min(rules, key=lambda rule: rule['key'] not in _NODE_KEYS, default=None):

@@ -147,7 +147,8 @@ def _store(known: Definitions, entry: tuple[str, str, str], wire: int, raw: Any,
 
 
 def _map_entry(known: Definitions, shape: str, data: bytes) -> tuple[str, Any]:
-    key, wire, raw = b'', *((VARINT, 0) if shape in {'v', 'b'} else (BYTES, b''))
+    key = b''
+    wire, raw = (VARINT, 0) if shape in {'v', 'b'} else (BYTES, b'')
     for field in fields(data):
         if field[0] == 1:
             key = field[2]
