@@ -10,11 +10,9 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections import defaultdict
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from fnmatch import fnmatchcase
-from typing import Any
-
-import uvloop
+from http.client import HTTPException
 
 from bench.common import CannotRun, Figures, Settings, emit
 from bench.control_plane import planes
@@ -41,7 +39,7 @@ ROWS = {
     'create-pods': (Work.create, PODS),
 }
 """The creates come last, since they leave more objects on the faster side."""
-CASES: dict[str, Callable[[Work], Coroutine[Any, Any, Measured]]] = {
+CASES: dict[str, Callable[[Work], Measured]] = {
     'deployments': Work.deploy,
     **{
         f'{row}/{wire.name}': functools.partial(measure, kind=kind, wire=wire)
@@ -96,7 +94,7 @@ def _measure(start: Start, cases: Sequence[str], settings: Settings) -> Iterator
             yield 'start', {'start_s': work.start_s, 'idle_mb': work.idle_mb()}
         work.prepare()
         for case in filter(CASES.__contains__, cases):
-            yield case, uvloop.run(CASES[case](work))
+            yield case, CASES[case](work)
 
 
 def run(settings: Settings) -> None:
@@ -109,10 +107,13 @@ def run(settings: Settings) -> None:
             for side, start in sides.items():
                 for case, measured in _measure(start, cases, settings):
                     found[case][side].add(**measured)
-    except (SetupError, WrongAnswer) as error:
+    except (SetupError, WrongAnswer, OSError, HTTPException) as error:
         raise CannotRun(f'{side}: {error}' if side else str(error)) from error
-    for row in ROWS:
+    for row, (_, kind) in ROWS.items():
         if len(wires := [found[case] for case in cases if case.startswith(f'{row}/')]) > 1:
             found[row] = {side: best([wire[side] for wire in wires]) for side in sides}
+            if as_client_go := found.get(f'{row}/{WIRES[kind][-1].name}'):
+                for side, figures in found[row].items():
+                    figures.values['client_go_per_s'] = as_client_go[side].values['ops_per_s']
     for case, figures in found.items():
         emit(NAME, case, figures.pop(OURS), next(iter(figures.items()), None))

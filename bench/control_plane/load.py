@@ -5,17 +5,21 @@ It runs on callbacks, decodes no object, and is the same for every side.
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
+import math
+import select
+import socket
 import ssl
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from bench.common import now
 from bench.control_plane.wires import JSON, Call, Connection, Http1, Http2, Wire, WrongAnswer
 
-PATIENCE_S = 120.0
-"""How long a measurement may overrun."""
+PATIENCE_S = 60.0
+"""How long a server may be silent."""
+RECORD_BYTES, RECORDS_MAX = 16 * 1024, 16
+"""The size of a full TLS record, and how many of them a connection may deliver before the others have their turn."""
 KEPT_BYTES = 32 * 1024
 """An answer's mark is sought in this many of its first bytes."""
 
@@ -31,69 +35,92 @@ class Account:
 
 
 class Session:
-    """The connections of one measurement."""
+    """The connections of one measurement, and the loop that reads them. Its methods raise WrongAnswer.
+
+    asyncio's TLS copies each byte several times, which would bound lists and watches. So the sockets are read directly.
+    """
 
     def __init__(self, account: Account, wire: Wire) -> None:
         self.wire = wire
         self._account = account
         self._tls = ssl.create_default_context(cadata=account.authority)
         self._tls.set_alpn_protocols(['h2' if wire.http2 else 'http/1.1'])
-        self._opened: list[Connection] = []
-        self._changed = asyncio.Event()
-        self._error: Exception | None = None
+        self._poll = select.epoll()
+        self._opened: dict[int, tuple[ssl.SSLSocket, Connection]] = {}
 
-    async def connect(self, clients: int) -> list[Connection]:
+    def connect(self, clients: int) -> list[Connection]:
         """A connection for each client. With HTTP/2 they share connections, as the goroutines of client-go do."""
-        kind, sharing = (Http2, Http2.STREAMS) if self.wire.http2 else (Http1, 1)
+        sharing = Http2.STREAMS if self.wire.http2 else 1
+        opened = [self._dial() for _ in range(0, clients, sharing)]
+        self.calls(opened, iter([Call(b'GET', b'/livez', b'ok')] * len(opened)))
+        return [opened[n // sharing] for n in range(clients)]
+
+    def _dial(self) -> Connection:
         port, token = self._account.port, self._account.token.encode()
         fields = (b'accept', self.wire.media), (b'user-agent', b'bench/v1'), (b'authorization', b'Bearer ' + token)
-        first = len(self._opened)
-        for _ in range(0, clients, sharing):
-            connection = kind(b'127.0.0.1:%d' % port, fields, self._fail)
-            await asyncio.get_running_loop().create_connection(lambda c=connection: c, '127.0.0.1', port, ssl=self._tls)
-            self._opened.append(connection)
-        await self.calls(self._opened[first:], iter([Call(b'GET', b'/livez', b'ok')] * (len(self._opened) - first)))
-        return [self._opened[first + n // sharing] for n in range(clients)]
+        with socket.create_connection(('127.0.0.1', port), PATIENCE_S) as plain:
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock = self._tls.wrap_socket(plain, server_hostname='127.0.0.1')
+        sock.setblocking(False)
+        connection = (Http2 if self.wire.http2 else Http1)(partial(_write, sock), b'127.0.0.1:%d' % port, fields)
+        self._opened[sock.fileno()] = sock, connection
+        self._poll.register(sock, select.EPOLLIN)
+        return connection
 
-    async def calls(self, clients: Sequence[Connection], calls: Iterator[Call], seconds: float = 1e6) -> list[float]:
-        """Send calls until they or the seconds run out, and return their latencies. Raises WrongAnswer."""
-        times, deadline = list[float](), now() + seconds
+    def calls(self, clients: Sequence[Connection], calls: Iterator[Call], seconds: float = math.inf) -> list[float]:
+        """Send calls until they or the seconds run out, and return their latencies."""
+        times, deadline, active = list[float](), now() + seconds, len(clients)
 
         def proceed(caller: Caller) -> None:
+            nonlocal active
             if now() < deadline and (call := next(calls, None)):
                 caller.send(call)
             else:
-                self.wake()
+                active -= 1
 
-        callers = [Caller(connection, times, proceed) for connection in clients]
-        for caller in callers:
-            proceed(caller)
-        await self.until(lambda: not any(caller.is_waiting for caller in callers), times)
+        for connection in clients:
+            proceed(Caller(connection, times, proceed))
+        self.until(lambda: not active)
         return times
 
-    async def until(self, is_done: Callable[[], bool], progress: Sequence[object] = ()) -> None:
-        """Wait for a state that `wake` announces, as long as `progress` grows. Raises WrongAnswer."""
-        while not (self._error or is_done()):
-            self._changed.clear()
-            before = len(progress)
-            try:
-                await asyncio.wait_for(self._changed.wait(), PATIENCE_S)
-            except TimeoutError:
-                if len(progress) == before:
-                    raise WrongAnswer(f'an answer or an event is missing after {PATIENCE_S:.0f} s') from None
-        if self._error:
-            raise WrongAnswer(str(self._error)) from self._error
-
-    def wake(self) -> None:
-        self._changed.set()
-
-    def _fail(self, error: Exception) -> None:
-        self._error = self._error or error
-        self.wake()
+    def until(self, is_done: Callable[[], bool]) -> None:
+        """Pass what arrives to the connections."""
+        while not is_done():
+            if not (ready := self._poll.poll(PATIENCE_S)):
+                raise WrongAnswer(f'an answer or an event is missing after {PATIENCE_S:.0f} s')
+            for number, _ in ready:
+                sock, connection = self._opened[number]
+                _read(sock, connection)
 
     def close(self) -> None:
-        for connection in self._opened:
-            connection.transport.abort()
+        self._poll.close()
+        for sock, _ in self._opened.values():
+            sock.close()
+
+
+def _read(sock: ssl.SSLSocket, connection: Connection) -> None:
+    """Read TLS records while they are full. OpenSSL does not read ahead, so the poll reports any that remain."""
+    for _ in range(RECORDS_MAX):
+        try:
+            data = sock.read(RECORD_BYTES)
+        except ssl.SSLWantReadError:
+            return
+        if not data:
+            raise WrongAnswer('the server closed a connection')
+        connection.read(data)
+        if len(data) < RECORD_BYTES:
+            return
+
+
+def _write(sock: ssl.SSLSocket, data: bytes) -> None:
+    while data:
+        try:
+            data = data[sock.write(data) :]
+        except ssl.SSLWantWriteError:
+            poll = select.poll()
+            poll.register(sock, select.POLLOUT)
+            if not poll.poll(PATIENCE_S * 1000):
+                raise WrongAnswer(f'the server has read nothing for {PATIENCE_S:.0f} s') from None
 
 
 class Caller:
@@ -101,10 +128,9 @@ class Caller:
 
     def __init__(self, connection: Connection, times: list[float], proceed: Callable[[Caller], None]) -> None:
         self._connection, self._times, self._proceed = connection, times, proceed
-        self.is_waiting = False
 
     def send(self, call: Call) -> None:
-        self._call, self._body, self._size, self._began, self.is_waiting = call, b'', 0, now(), True
+        self._call, self._body, self._size, self._began = call, b'', 0, now()
         self._connection.send(call, self)
 
     def on_head(self) -> None:
@@ -121,7 +147,6 @@ class Caller:
             asked = (call.method + b' ' + call.path).decode()
             raise WrongAnswer(f'{asked} was answered with {self._size} bytes: {self._body[:500]!r}')
         self._times.append(now() - self._began)
-        self.is_waiting = False
         self._proceed(self)
 
 
@@ -136,12 +161,12 @@ class Audience:
         self.delivered = 0
         """How many events have reached all watchers."""
 
-    async def watch(self, path: bytes, watchers: int) -> None:
+    def watch(self, path: bytes, watchers: int) -> None:
         """Open the watches one by one, so that flow control refuses none."""
         self.size = watchers
-        for n, connection in enumerate(await self.session.connect(watchers), 1):
+        for n, connection in enumerate(self.session.connect(watchers), 1):
             connection.send(Call(b'GET', path), Watcher(self))
-            await self.session.until(lambda n=n: self.opened == n)
+            self.session.until(lambda n=n: self.opened == n)
 
 
 class Watcher:
@@ -155,7 +180,6 @@ class Watcher:
 
     def on_head(self) -> None:
         self._audience.opened += 1
-        self._audience.session.wake()
 
     def on_data(self, data: bytes) -> None:
         self._last = data or self._last
@@ -204,17 +228,17 @@ class Broadcast:
         self._sent: list[float] = []
         self._writers, self._deadline = 0, 0.0
 
-    async def open(self, path: bytes, watchers: int, writers: int) -> None:
+    def open(self, path: bytes, watchers: int, writers: int) -> None:
         self._writers = writers
-        self._idle = [Caller(connection, [], self._answered) for connection in await self._session.connect(writers)]
-        await self._audience.watch(path, watchers)
+        self._idle = [Caller(connection, [], self._answered) for connection in self._session.connect(writers)]
+        self._audience.watch(path, watchers)
 
-    async def run(self, seconds: float) -> None:
+    def run(self, seconds: float) -> None:
         """Raises WrongAnswer."""
         self._deadline = now() + seconds
         self._write()
         audience, sent = self._audience, self._sent
-        await self._session.until(lambda: len(self._idle) == self._writers and audience.delivered >= len(sent), sent)
+        self._session.until(lambda: len(self._idle) == self._writers and audience.delivered >= len(sent))
         if len(audience.arrivals) != len(sent):
             raise WrongAnswer(f'{len(sent)} writes caused {len(audience.arrivals)} events')
 
@@ -228,14 +252,7 @@ class Broadcast:
 
     def _write(self) -> None:
         if now() > self._deadline:
-            self._session.wake()
             return
         while self._idle and len(self._sent) - self._audience.delivered < self._writers:
             self._sent.append(now())
             self._idle.pop().send(next(self._changes))
-
-
-@contextlib.asynccontextmanager
-async def session(account: Account, wire: Wire) -> AsyncIterator[Session]:
-    with contextlib.closing(Session(account, wire)) as opened:
-        yield opened

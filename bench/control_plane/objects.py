@@ -48,8 +48,9 @@ def _pod_spec(app: int) -> Obj:
 
 
 def pod(n: int) -> Obj:
-    """A pod that names its node, so that its creation is one write on every side."""
+    """A pod whose spec no other has. It names its node, so that its creation is one write on every side."""
     spec = _pod_spec(n % APPS) | {'nodeName': f'node-{n % NODES}'}
+    spec['containers'][0]['env'].append({'name': 'SHARD', 'value': SERIAL})
     return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': _metadata(n % APPS), 'spec': spec}
 
 
@@ -75,7 +76,7 @@ def database(n: int) -> Obj:
         'engine': 'postgres',
         'version': f'17.{app}',
         'storage': {'size': f'{10 + app}Gi', 'className': 'fast'},
-        'parameters': {'max_connections': str(100 + n), 'shared_buffers': '256MB'},
+        'parameters': {'max_connections': str(100 + n), 'cluster_name': f'shop-{SERIAL}'},
         'users': [{'name': name, 'secretName': f'shop-{app}-{name}', 'roles': ['login']} for name in ('app', 'report')],
     }
     return {'apiVersion': f'{GROUP}/v1', 'kind': 'Database', 'metadata': _metadata(app), 'spec': spec}

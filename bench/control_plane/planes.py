@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import psutil
 
@@ -26,6 +26,7 @@ from scripts.comparison.client import Client, Request
 from scripts.lab import localcluster
 from tests.support.ports import free_ports
 
+T = TypeVar('T')
 NODE_GRACE_S = 3600
 """The nodes are objects without agents. With this grace period they stay Ready without heartbeats."""
 QUIET_S, QUIET_SHARE, SETTLE_MAX_S = 0.1, 0.15, 20.0
@@ -77,13 +78,14 @@ class Plane:
                 return
 
 
-def wait_for(what: str, is_so: Callable[[], object]) -> None:
-    """Raises WrongAnswer."""
+def wait_for(what: str, look: Callable[[], T]) -> T:
+    """The first true value that `look` returns. Raises WrongAnswer."""
     deadline = now() + sides.START_S
-    while not is_so():
+    while not (found := look()):
         if now() > deadline:
             raise WrongAnswer(f'waited {sides.START_S:.0f} s for {what}')
         time.sleep(0.05)
+    return found
 
 
 @contextlib.contextmanager

@@ -1,14 +1,13 @@
-"""The load generator's connections: HTTP/1.1 and HTTP/2 over TLS, with as little work for a request as possible.
+"""The load generator's connections: HTTP/1.1 and HTTP/2, with as little work for a request as possible.
 
 No response header is decoded. The caller judges an answer by its body.
 """
 
 from __future__ import annotations
 
-import asyncio
 import functools
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, Protocol
 
 import httptools
@@ -51,7 +50,7 @@ class Call(NamedTuple):
 
 
 class Receiver(Protocol):
-    """Takes one response. An exception ends the measurement."""
+    """Takes one response. WrongAnswer ends the measurement."""
 
     def on_head(self) -> None: ...
 
@@ -60,50 +59,33 @@ class Receiver(Protocol):
     def on_end(self) -> None: ...
 
 
-class Connection(asyncio.Protocol):
-    """`fields` are the headers of every request. `fail` is called when the connection ends."""
+class Connection(Protocol):
+    """A version of HTTP, without I/O. It is made with its `write`, the host, and the headers of every request."""
 
-    transport: asyncio.Transport
+    def send(self, call: Call, receiver: Receiver) -> None: ...
 
-    def __init__(self, host: bytes, fields: Iterable[Field], fail: Callable[[Exception], None]) -> None:
-        self._host, self._fields, self._fail = host, tuple(fields), fail
-
-    def connection_made(self, transport: asyncio.Transport) -> None:
-        self.transport = transport
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._fail(exc or WrongAnswer('the server closed a connection'))
-
-    def data_received(self, data: bytes) -> None:
-        try:
-            self._read(data)
-        except httptools.HttpParserCallbackError as error:
-            self._fail(error.__context__)
-        except WrongAnswer as error:
-            self._fail(error)
-
-    def send(self, call: Call, receiver: Receiver) -> None:
-        raise NotImplementedError
-
-    def _read(self, data: bytes) -> None:
-        raise NotImplementedError
+    def read(self, data: bytes) -> None:
+        """Raises WrongAnswer."""
 
 
-class Http1(Connection):
+class Http1:
     """Carries one request at a time."""
 
-    def connection_made(self, transport: asyncio.Transport) -> None:
-        self.transport = transport
-        self._head = b''.join(b'%b: %b\r\n' % field for field in ((b'host', self._host), *self._fields))
+    def __init__(self, write: Callable[[bytes], None], host: bytes, fields: Sequence[Field]) -> None:
+        self._write = write
+        self._head = b''.join(b'%b: %b\r\n' % field for field in ((b'host', host), *fields))
         self._parser = httptools.HttpResponseParser(self)
 
     def send(self, call: Call, receiver: Receiver) -> None:
         self._receiver = receiver
         sized = b'content-type: %b\r\ncontent-length: %d\r\n' % (call.media, len(call.body)) if call.body else b''
-        self.transport.write(b'%b %b HTTP/1.1\r\n%b%b\r\n%b' % (call.method, call.path, self._head, sized, call.body))
+        self._write(b'%b %b HTTP/1.1\r\n%b%b\r\n%b' % (call.method, call.path, self._head, sized, call.body))
 
-    def _read(self, data: bytes) -> None:
-        self._parser.feed_data(data)
+    def read(self, data: bytes) -> None:
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserError as error:
+            raise WrongAnswer(str(error.__context__ or error)) from error
 
     def on_headers_complete(self) -> None:
         self._receiver.on_head()
@@ -170,15 +152,15 @@ class Compressor:
             self._room += len(name) + len(value) + 32
 
 
-class Http2(Connection):
+class Http2:
     """Carries up to STREAMS requests at a time. Their bodies together are far below any server's window."""
 
     STREAMS = 100
     """kube-apiserver's limit, at which client-go opens another connection."""
     _WINDOW = 2**30
 
-    def connection_made(self, transport: asyncio.Transport) -> None:
-        self.transport = transport
+    def __init__(self, write: Callable[[bytes], None], host: bytes, fields: Sequence[Field]) -> None:
+        self._write, self._host, self._fields = write, host, fields
         self._compressor = Compressor()
         self._receivers: dict[int, Receiver] = {}
         self._next, self._received = 1, 0
@@ -190,7 +172,7 @@ class Http2(Connection):
         """While input is read: the frames to write after it."""
         wishes = {frames.ENABLE_PUSH: 0, frames.INITIAL_WINDOW_SIZE: self._WINDOW, frames.MAX_FRAME_SIZE: 2**20}
         more = frame(frames.WINDOW_UPDATE, 0, 0, self._WINDOW.to_bytes(4))
-        transport.write(frames.PREFACE + frames.settings(wishes) + more)
+        write(frames.PREFACE + frames.settings(wishes) + more)
 
     def send(self, call: Call, receiver: Receiver) -> None:
         number, body = self._next, call.body
@@ -204,11 +186,11 @@ class Http2(Connection):
         if body:
             data += frame(frames.DATA, frames.END_STREAM, number, body)
         if self._out is None:
-            self.transport.write(data)
+            self._write(data)
         else:
             self._out.append(data)
 
-    def _read(self, data: bytes) -> None:
+    def read(self, data: bytes) -> None:
         self._out = out = []
         self._received += len(data)
         data, at = self._rest + data, 0
@@ -230,7 +212,7 @@ class Http2(Connection):
             out.append(frame(frames.WINDOW_UPDATE, 0, 0, self._received.to_bytes(4)))
             self._received = 0
         if out:
-            self.transport.write(b''.join(out))
+            self._write(b''.join(out))
 
     def _take(self, data: bytes, at: int, size: int, flags: int, number: int) -> int:
         """Pass on what has arrived of a DATA frame, and return where it ends in `data`."""

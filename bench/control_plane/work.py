@@ -14,7 +14,7 @@ import orjson
 
 from bench.common import now, percentile
 from bench.control_plane import objects
-from bench.control_plane.load import Account, Audience, Broadcast, session
+from bench.control_plane.load import Account, Audience, Broadcast, Session
 from bench.control_plane.objects import CUSTOM, PODS, Kind
 from bench.control_plane.planes import Plane, wait_for
 from bench.control_plane.wires import JSON, JSON_1, Call, Wire, WrongAnswer
@@ -47,14 +47,16 @@ class Meter:
         self.times: list[float] = []
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        """The CPU time includes what the control plane does after the last answer."""
+    def running(self, writes_min: int = 0) -> Iterator[None]:
+        """The CPU time lasts beyond the last answer, until so many writes are done and the control plane is at rest."""
         plane = self._plane
         plane.settle()
         revision = plane.revision()
         cpu, own, began = plane.cpu_s(), time.process_time(), now()
         yield
         self._seconds, self._own = now() - began, time.process_time() - own
+        if writes_min:
+            wait_for(f'{writes_min} writes', lambda: plane.revision() >= revision + writes_min)
         plane.settle()
         self._cpu = plane.cpu_s() - cpu
         self._writes = plane.revision() - revision
@@ -72,7 +74,7 @@ class Meter:
 
 
 class Work:
-    """Each coroutine measures one row. It raises WrongAnswer."""
+    """The methods from `create` on each measure one row. They raise WrongAnswer."""
 
     def __init__(self, plane: Plane, sizes: Sizes, seconds: float) -> None:
         self._plane, self._sizes, self._seconds = plane, sizes, seconds
@@ -121,79 +123,90 @@ class Work:
         config = kubeconfig.load(plane.kubeconfig, Env.real())
         return Account(urlsplit(config.servers[0]).port, config.ca_data.decode(), token)
 
-    async def _stock(self, kind: Kind) -> None:
+    def _session(self, wire: Wire) -> contextlib.closing[Session]:
+        return contextlib.closing(Session(self._account, wire))
+
+    def _stock(self, kind: Kind) -> None:
         """Create the objects that are read and changed. This also warms the servers."""
         if kind not in self._stocked:
             self._stocked.add(kind)
             wire = self._plane.wire if kind is PODS else JSON_1
             creates = kind.creates(STOCK, iter(range(self._sizes.objects)), wire, self._plane.admin.gates)
-            async with session(self._account, wire) as load:
-                await load.calls(await load.connect(CLIENTS), creates)
+            with self._session(wire) as load:
+                load.calls(load.connect(CLIENTS), creates)
 
-    async def _calls(self, wire: Wire, clients: int, calls: Iterator[Call]) -> Measured:
+    def _calls(self, wire: Wire, clients: int, calls: Iterator[Call]) -> Measured:
         meter = Meter(self._plane)
-        async with session(self._account, wire) as load:
-            connections = await load.connect(clients)
-            await load.calls(connections, itertools.islice(calls, clients))
+        with self._session(wire) as load:
+            connections = load.connect(clients)
+            load.calls(connections, itertools.islice(calls, clients))
             with meter.running():
-                meter.times = await load.calls(connections, calls, self._seconds)
+                meter.times = load.calls(connections, calls, self._seconds)
         return meter.figures()
 
-    async def create(self, kind: Kind, wire: Wire, clients: int = CLIENTS) -> Measured:
+    def create(self, kind: Kind, wire: Wire, clients: int = CLIENTS) -> Measured:
         if kind is CUSTOM:
             time.sleep(max(0, self._defined + NEW_DEFINITION_S - now()))
-        return await self._calls(wire, clients, kind.creates(CREATED, self._numbers, wire, self._plane.admin.gates))
+        return self._calls(wire, clients, kind.creates(CREATED, self._numbers, wire, self._plane.admin.gates))
 
-    async def get(self, kind: Kind, wire: Wire) -> Measured:
-        await self._stock(kind)
-        return await self._calls(wire, CLIENTS, kind.gets(STOCK, self._sizes.objects))
+    def get(self, kind: Kind, wire: Wire) -> Measured:
+        self._stock(kind)
+        return self._calls(wire, CLIENTS, kind.gets(STOCK, self._sizes.objects))
 
-    async def patch(self, kind: Kind, wire: Wire) -> Measured:
-        await self._stock(kind)
-        return await self._calls(wire, CLIENTS, kind.patches(STOCK, self._sizes.objects, self._numbers))
+    def patch(self, kind: Kind, wire: Wire) -> Measured:
+        self._stock(kind)
+        return self._calls(wire, CLIENTS, kind.patches(STOCK, self._sizes.objects, self._numbers))
 
-    async def list(self, kind: Kind, wire: Wire) -> Measured:
+    def list(self, kind: Kind, wire: Wire) -> Measured:
         """Lists as an informer asks for them, which both sides answer from their caches."""
-        await self._stock(kind)
+        self._stock(kind)
         path = kind.path(STOCK) + b'?resourceVersion=0'
-        self._plane.settle()
-        wait_for('a complete list', lambda: self._listed(path, wire).count(b'serial-') == self._sizes.objects)
-        size = len(self._listed(path, wire)) - 100  # the list's own metadata may vary
-        return await self._calls(wire, LISTERS, itertools.repeat(Call(b'GET', path, b'serial-', size_min=size)))
 
-    def _listed(self, path: bytes, wire: Wire) -> bytes:
-        return self._plane.admin.read(path.decode(), wire.media.decode())
+        def complete() -> bytes:
+            listed = self._plane.admin.read(path.decode(), wire.media.decode())
+            return listed if listed.count(b'serial-') == self._sizes.objects else b''
+
+        size_min = len(wait_for('a complete list', complete)) - 100  # the list's own metadata may vary
+        return self._calls(wire, LISTERS, itertools.repeat(Call(b'GET', path, b'serial-', size_min=size_min)))
 
     def _from_now(self, kind: Kind, namespace: str) -> bytes:
         path = kind.path(namespace)
         version = self._plane.ask('GET', f'{path.decode()}?limit=1')['metadata']['resourceVersion']
         return b'%b?watch=true&resourceVersion=%b' % (path, version.encode())
 
-    async def watch(self, kind: Kind, wire: Wire) -> Measured:
+    def watch(self, kind: Kind, wire: Wire) -> Measured:
         """An operation is one event at one watcher. Its cost includes its share of the patch."""
-        await self._stock(kind)
+        self._stock(kind)
         meter = Meter(self._plane)
-        async with session(self._account, wire) as load:
+        with self._session(wire) as load:
             broadcast = Broadcast(load, kind.patches(STOCK, self._sizes.objects, self._numbers))
-            await broadcast.open(self._from_now(kind, STOCK), self._sizes.watchers, WRITERS)
+            broadcast.open(self._from_now(kind, STOCK), self._sizes.watchers, WRITERS)
             with meter.running():
-                await broadcast.run(self._seconds)
+                broadcast.run(self._seconds)
         meter.times = broadcast.latencies()
         return meter.figures()
 
-    async def deploy(self) -> Measured:
-        """An operation is one pod. Its latency lasts from the first Deployment's creation to the pod's binding."""
+    def deploy(self) -> Measured:
+        """An operation is one pod. Its latency lasts from the first Deployment's creation to the pod's binding.
+
+        Each node's pods are watched, as its agent would.
+        """
         replicas, meter = self._sizes.replicas, Meter(self._plane)
         path, pods = f'/apis/apps/v1/namespaces/{DEPLOYED}/deployments'.encode(), objects.APPS * replicas
         bodies = [orjson.dumps(objects.deployment(app, replicas)) for app in range(objects.APPS)]
-        async with session(self._account, self._plane.wire) as load:
-            bound, clients = Audience(load, load.wake), await load.connect(1)
-            await bound.watch(self._from_now(PODS, DEPLOYED) + b'&fieldSelector=spec.nodeName!%3D', 1)
-            with meter.running():
+        watch, bound = self._from_now(PODS, DEPLOYED), list[float]()
+        with self._session(self._plane.wire) as load:
+            for n in range(objects.NODES):
+                agent = Audience(load, lambda: bound.append(now()))
+                agent.watch(b'%b&fieldSelector=spec.nodeName%%3Dnode-%d' % (watch, n), 1)
+            clients = load.connect(1)
+            with meter.running(writes_min=3 * pods):  # its creation, its binding and its Event
                 began = now()
-                await load.calls(clients, (Call(b'POST', path, b'RollingUpdate', body, JSON) for body in bodies))
-                await load.until(lambda: bound.delivered >= pods)
-        if bound.delivered != pods:
-            raise WrongAnswer(f'{pods} bindings caused {bound.delivered} events')
-        meter.times = [at - began for (at,) in bound.arrivals]
+                load.calls(clients, (Call(b'POST', path, b'RollingUpdate', body, JSON) for body in bodies))
+                load.until(lambda: len(bound) >= pods)
+        if len(bound) != pods:
+            raise WrongAnswer(f'{pods} bindings caused {len(bound)} events')
+        events = f'/api/v1/namespaces/{DEPLOYED}/events?fieldSelector=reason%3DScheduled'
+        wait_for('an Event for each pod', lambda: len(self._plane.ask('GET', events)['items']) == pods)
+        meter.times = [at - began for at in bound]
         return meter.figures()
