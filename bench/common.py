@@ -96,6 +96,21 @@ class Result:
     figures: Figures
     peer: tuple[str, Figures] | None
 
+    def records(self) -> Iterator[dict[str, Any]]:
+        """A JSON object for each figure. `value` is the median, and `range` has the lowest run and the highest."""
+        for metric, runs in self.figures.values.items():
+            record = {'bench': self.bench, 'case': self.case, 'metric': metric, **_summed_up('', runs)}
+            if self.peer is not None and (others := self.peer[1].values.get(metric)):
+                other = statistics.median(others)
+                ratio = round(statistics.median(runs) / other, 3) if other else None
+                record |= {'peer': self.peer[0], **_summed_up('peer_', others), 'ratio': ratio}
+            yield record | {'runs': len(runs)}
+
+
+def _summed_up(side: str, runs: Sequence[float]) -> dict[str, Any]:
+    ends = {f'{side}range': [round(min(runs), 3), round(max(runs), 3)]} if len(runs) > 1 else {}
+    return {f'{side}value': round(statistics.median(runs), 3), **ends}
+
 
 @dataclass(frozen=True)
 class Target:
@@ -344,25 +359,12 @@ def compare(settings: Settings, bench: str, case: str, measure: Measure, main: s
 def emit(bench: str, case: str, figures: Figures, peer: tuple[str, Figures] | None = None) -> None:
     """Print one JSON object per figure on standard output, and one line per case on standard error."""
     shown = []
-    for metric, runs in figures.values.items():
-        value = figures.median(metric)
-        record: dict[str, Any] = {'bench': bench, 'case': case, 'metric': metric, 'value': round(value, 3)}
-        text = f'{metric} {value:,.2f}'
-        if peer is not None and metric in peer[1].values:
-            other = peer[1].median(metric)
-            record |= {
-                'peer': peer[0],
-                'peer_value': round(other, 3),
-                'ratio': round(value / other, 3) if other else None,
-            }
-            text += f' ({peer[0]}: {other:,.2f}, ×{value / other:.2f})' if other else ''
-        record['runs'] = len(runs)
-        if len(runs) > 1:
-            record['range'] = [round(min(runs), 3), round(max(runs), 3)]
-            if 'peer' in record:
-                record['peer_range'] = [round(pick(peer[1].values[metric]), 3) for pick in (min, max)]
+    for record in Result(bench, case, figures, peer).records():
         print(json.dumps(record), flush=True)
-        shown.append(text)
+        other = f' ({record["peer_value"]:,.2f}, ×{record["ratio"]:.2f})' if record.get('ratio') else ''
+        shown.append(f'{record["metric"]} {record["value"]:,.2f}{other}')
+    if peer is not None:
+        shown.append(f'(in brackets: {peer[0]})')
     print(f'{bench:16s} {case:32s} {"   ".join(shown)}', file=sys.stderr, flush=True)
 
 

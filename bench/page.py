@@ -1,7 +1,7 @@
-"""Measures and rewrites the tables of docs/performance.md. The text around them stays.
+"""Measures the tables of docs/performance.md, and writes them into it. The text around them stays.
 
-The page lists what to measure. A table stands between `<!-- bench ARGUMENTS | METRICS -->` and `<!-- end -->`, where
-METRICS selects the columns and may be left out.
+A table stands between `<!-- bench NAME -->` and `<!-- end -->`. `bench/contents.py` defines it, and
+`bench/results/NAME.jsonl` has its last measurement: a line about the run, then a line for each figure.
 """
 
 from __future__ import annotations
@@ -9,77 +9,162 @@ from __future__ import annotations
 import contextlib
 import datetime
 import json
+import math
 import os
 import platform
 import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import psutil
 
-from bench.tables import Record, medians, tables
+from bench import tables
+from bench.common import CannotRun, now
+from bench.contents import SUMMARY, TABLES
+from bench.goals import Goal, goals_of
+from bench.tables import Record
 
 ROOT = Path(__file__).parents[1]
-PAGE = ROOT / 'docs' / 'performance.md'
-BLOCK = re.compile(
-    r'<!-- bench (?P<arguments>[^|\n]+?)(?: \| (?P<metrics>[^\n]+))? -->\n(?P<body>.*?)<!-- end -->', re.DOTALL
-)
+PAGE, RESULTS = ROOT / 'docs' / 'performance.md', ROOT / 'bench' / 'results'
+PICTURES = {'control-plane': 'kubernetes.svg', 'watch': 'watch.svg'}
+BLOCK = re.compile(r'(<!-- bench (?P<name>[\w-]+) -->\n).*?(<!-- end -->)', re.DOTALL)
 RUNS = 3
+BUSY_PERCENT = 10
+"""A caption warns if other programs used more of the machine when the measurement began."""
+Run = Callable[[Sequence[str]], list[Record]]
 
 
-class NotMeasured(Exception):
-    """The benchmark failed, or cannot run on this machine."""
+@dataclass(frozen=True)
+class Measurement:
+    about: dict[str, Any]
+    """The date, the processor, the rest of the machine, how busy it was, and the minutes that the run took."""
+    records: list[Record]
+
+    def save(self, file: Path) -> None:
+        file.write_text(''.join(f'{json.dumps(line, ensure_ascii=False)}\n' for line in (self.about, *self.records)))
+
+    @staticmethod
+    def load(file: Path) -> Measurement:
+        about, *records = map(json.loads, file.read_text().splitlines())
+        return Measurement(about, records)
 
 
-def commands(page: Path = PAGE) -> list[str]:
-    return [block['arguments'] for block in BLOCK.finditer(page.read_text())]
+def stored(folder: Path = RESULTS) -> dict[str, Measurement]:
+    return {name: Measurement.load(file) for name in TABLES if (file := folder / f'{name}.jsonl').exists()}
 
 
 def run_benchmark(argv: Sequence[str]) -> list[Record]:
-    """Run a benchmark in its own process, so that it inherits no heap from the one before. Raises NotMeasured."""
+    """Run a benchmark in its own process, so that it inherits no heap from the one before. Raises CannotRun."""
+    print(f'bench: python -m bench {shlex.join(argv)}', file=sys.stderr, flush=True)
     done = subprocess.run(
         [sys.executable, '-m', 'bench', *argv], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False
     )
     print(done.stdout, end='', flush=True)
-    if done.returncode or not done.stdout:
-        raise NotMeasured(f'exit status {done.returncode}' if done.returncode else 'no figures')
+    if done.returncode:
+        raise CannotRun(f'{argv[0]} ended with the status {done.returncode}')
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
-def refresh(
-    arguments: str, runs: int = RUNS, more: Sequence[str] = (), *, page: Path = PAGE,
-    run: Callable[[Sequence[str]], list[Record]] = run_benchmark,
-) -> None:  # fmt: skip
-    """Measure one table. Repeats a benchmark that ignores --runs. Raises NotMeasured and keeps the old table."""
-    metrics = (_block(page.read_text(), arguments)['metrics'] or '').split()
-    argv, busy = [*shlex.split(arguments), *more], psutil.cpu_percent(0.5)
+def measure(name: str, runs: int = RUNS, more: Sequence[str] = (), run: Run = run_benchmark) -> Measurement:
+    """Run the commands of a table, each with the arguments `more`. Raises CannotRun."""
+    table, busy, began = TABLES[name], psutil.cpu_percent(0.5), now()
+    metrics = {metric for view in table.views for metric in view.metrics}
+    records = [r for command in table.commands for r in _repeated([*shlex.split(command), *more], runs, metrics, run)]
+    about = {'date': f'{datetime.datetime.now(datetime.UTC):%F}', **machine(), 'busy_percent': round(busy)}
+    return Measurement(about | {'minutes': math.ceil((now() - began) / 60)}, records)
+
+
+def _repeated(argv: Sequence[str], runs: int, metrics: set[str], run: Run) -> list[Record]:
+    """Repeats a benchmark that ignores --runs. Raises CannotRun."""
+    if '--runs' in argv:
+        runs = int(argv[argv.index('--runs') + 1])
     records: list[Record] = []
-    while (done := min((r['runs'] for r in medians(records)), default=0)) < runs:
-        found = run([*argv, '--runs', str(1 if done else runs)])
-        records += [r for r in found if not metrics or r['metric'] in metrics]
-        if min((r['runs'] for r in medians(records)), default=0) <= done:
-            raise NotMeasured('a figure of the table is missing')
-    text = page.read_text()
-    begin, end = _block(text, arguments).span('body')
-    method = (
-        f'`python -m bench {shlex.join(argv)}`, medians of {done} runs, {datetime.datetime.now(datetime.UTC):%F}.\n'
-        f'{machine()}; other programs used {busy:.0f} % of it at the start.'
-    )
-    body = tables(medians(records), metrics, argv)
-    page.write_text(f'{text[:begin]}{method}\n\n{body}\n{text[end:]}')
+    while (done := min((r['runs'] for r in tables.medians(records)), default=0)) < runs:
+        records += [r for r in run([*argv, '--runs', str(1 if done else runs)]) if r['metric'] in metrics]
+        if min((r['runs'] for r in tables.medians(records)), default=0) <= done:
+            raise CannotRun(f'a figure of {argv[0]} is missing')
+    return [{key: value for key, value in r.items() if key != 'ratio'} for r in tables.medians(records)]
 
 
-def _block(text: str, arguments: str) -> re.Match[str]:
-    return next(block for block in BLOCK.finditer(text) if block['arguments'] == arguments)
-
-
-def machine() -> str:
+def machine() -> dict[str, str]:
     processor = platform.machine()
     with contextlib.suppress(FileNotFoundError):
         if named := re.search(r'model name\s*: (.+)', Path('/proc/cpuinfo').read_text()):
-            processor = named[1]
-    system = '.'.join(platform.release().split('.')[:2])
-    return f'{os.cpu_count()} cores of {processor}, {platform.system()} {system}, Python {platform.python_version()}'
+            processor = re.sub(r'\((R|TM)\)| Processor', '', named[1])
+    release = '.'.join(platform.release().split('.')[:2])
+    system = f'{os.cpu_count()} cores, {platform.system()} {release}, Python {platform.python_version()}'
+    return {'processor': processor, 'system': system}
+
+
+def written(text: str, results: Mapping[str, Measurement]) -> str:
+    """The page with the tables of these results."""
+
+    def block(found: re.Match[str]) -> str:
+        name = found['name']
+        return found[1] + (_summary(results) if name == 'summary' else _block(name, results[name])) + found[3]
+
+    return BLOCK.sub(block, text)
+
+
+def _goals(name: str) -> Sequence[Goal]:
+    return goals_of(shlex.split(TABLES[name].commands[0]))
+
+
+def _shown(name: str, measured: Measurement) -> list[Record]:
+    return [r for r in measured.records if any(view.shows(r) for view in TABLES[name].views)]
+
+
+def caption(name: str, measured: Measurement) -> str:
+    about, shown = measured.about, _shown(name, measured)
+    runs = min(r['runs'] for r in shown)
+    notes = [
+        about['date'],
+        about['processor'],
+        f'{runs} run{"s" * (runs > 1)}' * (runs != RUNS and all(r['runs'] == runs for r in shown)),
+        f'beside other work that took {about["busy_percent"]} % of the cores' * (about['busy_percent'] > BUSY_PERCENT),
+    ]
+    return ', '.join(filter(None, notes))
+
+
+def _block(name: str, measured: Measurement) -> str:
+    drawn = filter(None, (tables.table(view, measured.records, _goals(name)) for view in TABLES[name].views))
+    peers = ', '.join(dict.fromkeys(r['peer'] for r in _shown(name, measured) if 'peer' in r))
+    took = f' ({minutes} min)' if (minutes := measured.about.get('minutes')) else ''
+    method = f'`python -m bench page --case {name}`{took}: {caption(name, measured)}.'
+    return '\n'.join([*drawn, f'In brackets: {peers}. ' * bool(peers) + f'{method} '])
+
+
+def _summary(results: Mapping[str, Measurement]) -> str:
+    lines = [['figure', 'Kubeling', 'peer', 'ratio', 'target', 'measured']]
+    for label, name, *figure in SUMMARY:
+        for r in results[name].records:
+            if [r['bench'], r['case'], r['metric']] == figure:
+                peer = ['', '']
+                if r.get('peer_value'):
+                    peer = [f'{tables.number(r["peer_value"])} ({r["peer"].partition(" on ")[0]})', tables.ratio(r)]
+                date = results[name].about['date']
+                lines.append([label, tables.number(r['value']), *peer, tables.targets(r, _goals(name)), date])
+    met = [
+        met
+        for name, measured in results.items()
+        for r in _shown(name, measured)
+        for met in tables.verdicts(r, _goals(name)).values()
+    ]
+    machines = dict.fromkeys(f'{m.about["processor"]} ({m.about["system"]})' for m in results.values())
+    closing = f'The tables below meet {sum(met)} of their {len(met)} targets. The machines: {"; ".join(machines)}. '
+    return f'{tables.markdown(lines)}\n{closing}'
+
+
+def write(pictures: Sequence[str] = ()) -> None:
+    """Write the stored results into the page, and draw the pictures of these tables."""
+    results = stored()
+    PAGE.write_text(written(PAGE.read_text(), results))
+    for name in PICTURES.keys() & pictures:
+        from bench import plot  # noqa: PLC0415 — needs matplotlib
+
+        plot.draw(name, results[name].records, PAGE.with_name(PICTURES[name]), caption(name, results[name]))

@@ -1,21 +1,53 @@
-"""Markdown tables of the JSON records that benchmarks print: a row for each case, with its peer and its targets."""
+"""Markdown tables of the JSON records that benchmarks print, with their peers and their targets. Pure."""
 
 from __future__ import annotations
 
 import re
 import statistics
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+from collections.abc import Iterable, Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import Any, NamedTuple
 
-from bench.goals import Goal, goals_of, matching
+from bench.goals import Goal, matching
 
 Record = dict[str, Any]
 Row = dict[str, Record]
-"""The records of one case, by metric."""
+"""The records of one case, by column."""
 WORDS = {
     'us': 'µs', 'kib': 'KiB', 'mib': 'MiB', 'percent': '%', 'pct': '%',
     **{word: word.upper() for word in ('kb', 'mb', 'cpu', 'rss', 'pss', 'api')},
 }  # fmt: skip
+WITHOUT_RATIO = ('generator_percent',)
+WITHOUT_PEER = ('offered_puts_per_s',)
+
+
+class View(NamedTuple):
+    """One Markdown table."""
+
+    columns: str
+    """The metrics, separated by spaces. `a|b` is one column for either."""
+    cases: Mapping[str, str] = {'*': ''}
+    """The patterns of the cases to show, in order. Each has a label, or '' for the case's own name."""
+    flat: bool = False
+    """Whether all figures stand in one row."""
+
+    @property
+    def metrics(self) -> dict[str, str]:
+        """The column of each metric."""
+        return {metric: column for column in self.columns.split() for metric in column.split('|')}
+
+    def shows(self, record: Record) -> bool:
+        return record['metric'] in self.metrics and any(fnmatchcase(record['case'], case) for case in self.cases)
+
+
+class Headline(NamedTuple):
+    """A row of the summary: a figure of a table."""
+
+    label: str
+    table: str
+    bench: str
+    case: str
+    metric: str
 
 
 def medians(records: Iterable[Record]) -> list[Record]:
@@ -23,61 +55,93 @@ def medians(records: Iterable[Record]) -> list[Record]:
     repeated: dict[tuple[str, str, str], list[Record]] = {}
     for record in records:
         repeated.setdefault((record['bench'], record['case'], record['metric']), []).append(record)
+    return [same[0] if len(same) == 1 else _median(same) for same in repeated.values()]
+
+
+def _median(same: Sequence[Record]) -> Record:
+    merged = same[0] | {'runs': sum(r['runs'] for r in same)}
+    for side in ('', 'peer_'):
+        if values := [r[f'{side}value'] for r in same if f'{side}value' in r]:
+            merged |= {f'{side}value': statistics.median(values), f'{side}range': [min(values), max(values)]}
+    return merged
+
+
+def table(view: View, records: Sequence[Record], goals: Sequence[Goal]) -> str:
+    """The table of a view, or '' if it has no figure."""
+    shown = [r for r in records if view.shows(r)]
+    is_mixed = len({r['bench'] for r in shown}) > 1
+    rows: dict[str, Row] = {}
+    for pattern, label in view.cases.items():
+        for r in shown:
+            if fnmatchcase(r['case'], pattern):
+                name = label or (f'{r["bench"]}, {r["case"]}' if is_mixed else r['case'])
+                rows.setdefault(_singular(name), {})[view.metrics[r['metric']]] = r
+    columns = [column for column in view.columns.split() if any(column in row for row in rows.values())]
+    return markdown((_flat if view.flat else _grid)(rows, columns, goals)) if rows else ''
+
+
+def markdown(lines: Sequence[Sequence[str]]) -> str:
+    head, *rows = (f'| {" | ".join(cells)} |\n' for cells in lines)
+    return ''.join([head, '|---' * len(lines[0]), '|\n', *rows])
+
+
+def _grid(rows: Mapping[str, Row], columns: Sequence[str], goals: Sequence[Goal]) -> list[list[str]]:
+    spreads = {case: _spread(row.get(columns[0], {})) for case, row in rows.items()}
+    width = 1 + len(columns) + any(spreads.values())
+    lines = [['case', *map(heading, columns), 'spread ±%']]
+    for case, row in rows.items():
+        lines.append([case, *(_cell(row[c], goals) if c in row else '' for c in columns), spreads[case]])
+    return [line[:width] for line in lines]
+
+
+def _flat(rows: Mapping[str, Row], columns: Sequence[str], goals: Sequence[Goal]) -> list[list[str]]:
+    figures = [(case, row[column]) for case, row in rows.items() for column in columns if column in row]
+    if len(rows) > 1 and len(columns) == 1:
+        return [['case', *rows], [heading(columns[0]), *(_cell(r, goals) for _, r in figures)]]
     return [
-        same[0]
-        | {key: statistics.median(r[key] for r in same) for key in ('value', 'peer_value') if key in same[0]}
-        | {'runs': sum(r['runs'] for r in same)}
-        for same in repeated.values()
+        [f'{case}: ' * (len(rows) > 1) + heading(r['metric']) for case, r in figures],
+        [_cell(r, goals) for _, r in figures],
     ]
 
 
-def tables(records: Sequence[Record], order: Sequence[str] = (), argv: Sequence[str] = ()) -> str:
-    """The Markdown tables of the records. Cases with the same first column and peer share a table.
-
-    order:  of the metrics; by default as measured.
-    argv:   the benchmark's arguments, which choose the targets.
-    """
-    columns = [*dict.fromkeys([*order, *(r['metric'] for r in records)])]
-    several = len({r['bench'] for r in records}) > 1
-    rows: dict[str, Row] = {}
-    for r in records:
-        rows.setdefault(f'{r["bench"]}, {r["case"]}' if several else r['case'], {})[r['metric']] = r
-    groups: dict[tuple[str, str], dict[str, Row]] = {}
-    for case, row in rows.items():
-        peer = next((r['peer'] for r in row.values() if 'peer' in r), '')
-        groups.setdefault((min(row, key=columns.index), peer), {})[case] = row
-    return '\n'.join(
-        ''.join(f'| {" | ".join(cells)} |\n' for cells in _lines(group, columns, peer, goals_of(argv)))
-        for (_, peer), group in groups.items()
-    )
+def verdicts(record: Record, goals: Sequence[Goal]) -> dict[Goal, bool]:
+    """Whether the figure meets each of its targets. A ratio without a peer is left out."""
+    mine = matching(goals, record['bench'], record['case'], record['metric'])
+    judged = {goal: goal.met(record['value'], record.get('peer_value')) for goal in mine}
+    return {goal: met for goal, met in judged.items() if met is not None}
 
 
-def _lines(rows: dict[str, Row], columns: Sequence[str], peer: str, goals: Sequence[Goal]) -> Iterator[list[str]]:
-    columns = [metric for metric in columns if any(metric in row for row in rows.values())]
-    targets = {case: '; '.join(_verdicts(row, goals)) for case, row in rows.items()}
-    width = 1 + len(columns) + any(targets.values())
-    yield [f'case (in brackets: {peer}, ratio)' if peer else 'case', *map(_heading, columns), 'targets'][:width]
-    yield ['---'] * width
-    for case, row in rows.items():
-        yield [case, *(_cell(row[metric]) if metric in row else '' for metric in columns), targets[case]][:width]
+def targets(record: Record, goals: Sequence[Goal]) -> str:
+    judged = verdicts(record, goals).items()
+    return ' '.join(f'✓ {goal.text}' if met else f'**✗ {goal.text}**' for goal, met in judged)
 
 
-def _verdicts(row: Row, goals: Sequence[Goal]) -> Iterator[str]:
-    for metric, record in row.items():
-        for goal in matching(goals, record['bench'], record['case'], metric):
-            met = goal.met(record['value'], record.get('peer_value'))
-            verdict = {True: 'met', False: '**missed**', None: 'no peer'}[met]
-            yield f'{_heading(metric)} {goal.text}: {verdict}'
+def heading(column: str) -> str:
+    words = ' '.join(WORDS.get(word, word) for word in column.partition('|')[0].split('_'))
+    return re.sub(r' per s$', '/s', words).replace('client go', 'as client-go, ops')
 
 
-def _heading(metric: str) -> str:
-    return re.sub(r' per s$', '/s', ' '.join(WORDS.get(word, word) for word in metric.split('_')))
+def _singular(case: str) -> str:
+    return re.sub(r'\b1([ -](?:client|watcher|writer|contender|connection|process))e?s\b', r'1\1', case)
 
 
-def _cell(record: Record) -> str:
-    value, peer = record['value'], record.get('peer_value')
-    return f'{_number(value)} ({_number(peer)}, ×{_number(value / peer, 2)})' if peer else _number(value)
+def _cell(record: Record, goals: Sequence[Goal]) -> str:
+    text, peer, metric = number(record['value']), record.get('peer_value'), record['metric']
+    if peer and metric not in WITHOUT_PEER:
+        text += f' ({number(peer)})' if metric in WITHOUT_RATIO else f' ({number(peer)}, {ratio(record)})'
+    return f'{text} {targets(record, goals)}'.strip()
 
 
-def _number(value: float, digits: int = 3) -> str:
+def _spread(record: Record) -> str:
+    """Half the distance from the lowest run to the highest, in percent of the median."""
+    sides = [(record[f'{side}value'], *record[f'{side}range']) for side in ('', 'peer_') if f'{side}range' in record]
+    shares = [f'{50 * (high - low) / median:.0f}' for median, low, high in sides if median]
+    return '{} ({})'.format(*shares) if len(shares) > 1 else ''.join(shares)
+
+
+def ratio(record: Record) -> str:
+    return f'×{number(record["value"] / record["peer_value"], 2)}'
+
+
+def number(value: float, digits: int = 3) -> str:
     return f'{float(f"{value:.{digits}g}"):,.12g}'

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from bench import goals, store
-from bench.common import Figures, Result
+from bench import control_plane, goals, store
+from bench.common import CannotRun, Figures, Result, Settings
 
 ROOT = Path(__file__).parents[2]
 
@@ -35,6 +35,21 @@ def test_a_benchmark_runs_and_prints_figures(name: str):
     assert figures
     for figure in figures:
         assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
+
+
+@pytest.mark.needs('minutes')
+def test_the_benchmark_of_the_control_plane_counts_the_writes_of_each_operation():
+    cases = ('deployments', 'get-pods/json-http1', 'list-custom/json-http2', 'watch-pods/protobuf-http2')
+    figures = bench('control-plane', *(f'--case={case}' for case in cases))
+    writes = {figure['case']: figure['value'] for figure in figures if figure['metric'] == 'writes'}
+    assert writes.keys() == set(cases)
+    assert writes['deployments'] >= 3, 'a pod is created, is bound, and gets an Event'
+    assert writes['watch-pods/protobuf-http2'] >= 0.2, 'five watchers share a write'
+
+
+def test_a_comparison_without_the_programs_of_kubernetes_says_how_to_install_them(tmp_path: Path):
+    with pytest.raises(CannotRun, match=r'^kube-apiserver is not in .*micromamba create'):
+        control_plane.run(Settings(kubernetes=True, programs=tmp_path))
 
 
 @pytest.mark.needs('minutes')

@@ -1,74 +1,91 @@
-"""Tests of the benchmarks' page of figures, their chart, and their background load."""
+"""Tests of the benchmarks' page of figures, their pictures, and their background load."""
 
 import psutil
 import pytest
 
-from bench import page
+from bench import goals, page
 from bench.beside import busy_loops
-from bench.common import Figures, Result
-from bench.tables import tables
+from bench.common import CannotRun, Figures, Result
+from bench.contents import SUMMARY, TABLES
+from bench.tables import View, table
 
-TEXT = (
-    'before\n<!-- bench put --vs etcd | ops_per_s -->\nold\n<!-- end -->\n'
-    'between\n<!-- bench get -->\nkept\n<!-- end -->\n'
+TEXT = 'before\n<!-- bench ingress -->\nold\n<!-- end -->\nafter\n'
+
+
+def record(value, metric='requests_per_s', runs=1, bench='ingress', case='1 connections', **more):
+    compared = {'value': value, 'peer': 'nginx', 'peer_value': 1000}
+    return {'bench': bench, 'case': case, 'metric': metric, 'runs': runs, **compared, **more}
+
+
+@pytest.fixture(autouse=True)
+def _idle_machine(monkeypatch):
+    monkeypatch.setattr(psutil, 'cpu_percent', lambda _: 0)
+
+
+@pytest.mark.parametrize(
+    'printed',
+    [[record(1500), record(900), record(1234)], [record(1234, runs=3, range=[900, 1500], peer_range=[1000, 1000])]],
 )
-
-
-def record(value, metric='ops_per_s', runs=1, bench='put', case='100 clients'):
-    return {
-        'bench': bench,
-        'case': case,
-        'metric': metric,
-        'value': value,
-        'runs': runs,
-        'peer': 'etcd',
-        'peer_value': 1000,
-    }
-
-
-@pytest.fixture
-def file(tmp_path):
-    (tmp_path / 'page.md').write_text(TEXT)
-    return tmp_path / 'page.md'
-
-
-@pytest.mark.parametrize('printed', [[record(5000), record(900), record(1234)], [record(1234, runs=3)]])
-def test_a_table_shows_the_median_of_three_runs_and_the_rest_of_the_page_stays(file, printed):
+def test_a_table_shows_the_median_and_spread_of_three_runs_and_the_rest_of_the_page_stays(printed):
     outputs = iter(printed)
-    page.refresh('put --vs etcd', page=file, run=lambda _: [next(outputs), record(77777, 'unlisted_ms')])
-    text = file.read_text()
-    assert '| 100 clients | 1,230 (1,000, ×1.2) | ops/s ≥ 1×: met |' in text
-    assert '`python -m bench put --vs etcd`, medians of 3 runs' in text
+    measured = page.measure('ingress', run=lambda _: [next(outputs), record(77777, 'unlisted_ms')])
+    text = page.written(TEXT, {'ingress': measured})
+    assert '| 1 connection | 1,230 (1,000, ×1.2) | 24 (0) |' in text
+    assert f'In brackets: nginx. `python -m bench page --case ingress` (1 min): {measured.about["date"]}, ' in text
     before, after = TEXT.split('old\n')
     assert text.startswith(before)
     assert text.endswith(after)
-    assert page.commands(file) == ['put --vs etcd', 'get']
 
 
-def test_a_benchmark_without_the_listed_figure_is_an_error_and_leaves_the_page_unchanged(file):
-    with pytest.raises(page.NotMeasured):
-        page.refresh('put --vs etcd', page=file, run=lambda _: [record(1, 'other_ms')])
-    assert file.read_text() == TEXT
+def test_a_benchmark_without_a_figure_of_its_table_is_an_error():
+    with pytest.raises(CannotRun):
+        page.measure('ingress', run=lambda _: [record(1, 'other_ms')])
+
+
+def test_a_caption_names_few_runs_and_a_busy_machine():
+    measured = page.Measurement({'date': 'today', 'processor': 'Z80', 'busy_percent': 60}, [record(1)])
+    assert page.caption('ingress', measured) == 'today, Z80, 1 run, beside other work that took 60 % of the cores'
 
 
 def test_a_missed_target_is_marked_and_a_busy_machine_has_its_own_targets():
-    twice = [record(2000, 'wins_per_s', bench='cas', case='16 contenders')]
-    assert 'wins/s ≥ 4×: **missed**' in tables(twice)
-    assert 'wins/s ≥ 1×: met' in tables(twice, argv=['cas', '--beside', '2'])
-    assert 'wins/s ≥' not in tables(twice, argv=['cas', '--protocol', 'etcd'])
+    def shown(*argv):
+        twice = record(2000, 'wins_per_s', bench='cas', case='16 contenders')
+        return table(View('ops_per_s|wins_per_s'), [twice], goals.goals_of(argv)).splitlines()[-1]
+
+    assert shown() == '| 16 contenders | 2,000 (1,000, ×2) **✗ ≥ 4×** |'
+    assert shown('--beside', '2') == '| 16 contenders | 2,000 (1,000, ×2) ✓ ≥ 1× |'
+    assert shown('--protocol', 'etcd') == '| 16 contenders | 2,000 (1,000, ×2) |'
 
 
-def test_the_picture_has_a_curve_for_each_store(tmp_path):
+def test_the_page_has_every_table_as_it_was_measured():
+    text, results = page.PAGE.read_text(), page.stored()
+    assert sorted(block['name'] for block in page.BLOCK.finditer(text)) == sorted(['summary', *TABLES])
+    assert page.written(text, results) == text, 'run `python -m bench page --redraw`'
+    assert [row.label for row in SUMMARY if f'| {row.label} |' not in text] == []
+
+
+def test_the_picture_of_watches_has_a_curve_for_each_store(tmp_path):
     from bench import plot  # matplotlib would slow every collection
 
     ours, theirs = (Figures({'events_per_s': [rate, 2 * rate], 'p99_ms': [3, 4]}) for rate in (900, 100))
-    cases = ('1 watchers, 16 writers', '100 watchers, 16 writers', '1000 watchers')
-    stores = plot.curves(Result('watch', case, ours, ('etcd 3.4', theirs)) for case in cases)
-    assert stores == {'Kubeling': {1: ours, 100: ours}, 'etcd 3.4': {1: theirs, 100: theirs}}
-    plot.draw(stores, tmp_path / 'watch.svg', 'a <small> machine')
+    cases = ('1 watchers, 16 writers', '100 watchers, 16 writers', '1000 watchers, own connections')
+    records = [r for case in cases for r in Result('watch', case, ours, ('etcd 3.4', theirs)).records()]
+    plot.draw('watch', records, tmp_path / 'watch.svg', 'a <small> machine')
     svg = (tmp_path / 'watch.svg').read_text()
-    assert svg.count('>Kubeling<') == svg.count('>etcd 3.4<') == 2
+    assert svg.count('>Kubeling, shared connections<') == svg.count('>etcd 3.4, shared connections<') == 1
+    assert 'own connections' not in svg
     assert 'a &lt;small&gt; machine' in svg
+
+
+@pytest.mark.needs('minutes')
+def test_the_picture_against_kubernetes_says_how_many_times_better_each_figure_is(tmp_path):
+    from bench import plot
+
+    values = {'ops_per_s': 7000, 'cpu_us': 125, 'p99_ms': 2000}
+    records = [record(values[metric], metric, 1, 'control-plane', row) for row in plot.ROWS for metric in values]
+    plot.draw('control-plane', records, tmp_path / 'a.svg', '')
+    svg = (tmp_path / 'a.svg').read_text()
+    assert [svg.count(f'>{times}×<') for times in (7, 8, 0.5)] == [len(plot.ROWS)] * 3
 
 
 def test_busy_loops_run_only_during_the_measurement():
