@@ -231,13 +231,13 @@ def _has_status(pod: Obj, status: Mapping[str, Any]) -> bool:
 
 
 def _holds(found: Any, wanted: Any) -> bool:
+    if found == wanted:
+        return True
     if found is None:
         return not wanted  # the API leaves out what is empty
     if isinstance(wanted, Mapping):
         return isinstance(found, Mapping) and all(_holds(found.get(k), v) for k, v in wanted.items())
-    if not isinstance(wanted, list):
-        return bool(found == wanted)
-    if not isinstance(found, list):
+    if not isinstance(wanted, list) or not isinstance(found, list):
         return False
     if wanted and isinstance(wanted[0], Mapping) and 'type' in wanted[0]:  # conditions
         by_type = {c['type']: c for c in found}

@@ -219,11 +219,11 @@ async def test_repetitions_that_wait_together_are_one_write(api, env):
 @pytest.mark.parametrize('uid', ['1', None])
 async def test_a_deleted_object_is_forgotten_although_its_event_was_waiting_or_has_no_uid(api, client, env, uid):
     recorder = EventRecorder(client, env, 'me')
-    for _ in range(2):
+    for left in (None, POD):
         task = asyncio.ensure_future(recorder.run())
         await asyncio.sleep(0)
         recorder.event(POD | {'metadata': POD['metadata'] | {'uid': uid}}, 'Normal', 'Why', 'x')
-        recorder.forget_deleted(POD, None)
+        recorder.forget_deleted(POD, left)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
     assert [event['count'] for event in api.all('events')] == [1, 1]
