@@ -7,6 +7,8 @@ from fnmatch import fnmatchcase
 from itertools import pairwise
 from typing import NamedTuple
 
+from bench.watch import CASES
+
 FAILOVER = 'kill -9 leader, 20 trials'
 
 
@@ -46,6 +48,7 @@ class Goal(NamedTuple):
         return value <= self.ratio * peer if self.lower_is_better else value >= self.ratio * peer
 
 
+WATCH_LATENCY = tuple(Goal('watch', case.name, metric, 1) for case in CASES for metric in ('p50_ms', 'p99_ms'))
 STORE = (
     Goal('put', '1 clients', 'ops_per_s', 1),
     Goal('put', '100 clients', 'ops_per_s', 1),
@@ -54,8 +57,7 @@ STORE = (
     Goal('get', '100 clients', 'ops_per_s', 1.5),
     Goal('get-serializable', '100 clients', 'ops_per_s', 1.5),
     Goal('watch', '1 watchers', 'events_per_s', 1),
-    Goal('watch', '100 watchers', 'p99_ms', 1),
-    Goal('watch', '1000 watchers', 'p99_ms', 1),
+    *WATCH_LATENCY,
     *(
         Goal('watch', f'{watchers} watchers{connections}{writers}', metric, ratio)
         for watchers in (100, 1000)
@@ -77,6 +79,7 @@ STORE = (
 )
 ETCD_PROTOCOL = (
     Goal('put', '100 clients', 'ops_per_s', 1),
+    *WATCH_LATENCY,
     Goal('watch', '1000 watchers', 'events_per_s', 2),
     Goal('watch', '1000 watchers, 16 writers', 'events_per_s', 2),
     Goal('watch', '1000 watchers, own connections, 16 writers', 'events_per_s', 2),

@@ -3,14 +3,15 @@
 | Figure | Meaning |
 |---|---|
 | `events_per_s` | deliveries, divided by the time from the first put to the last delivery |
-| `p50_ms`, `p99_ms` | from the start of a put to a watcher's callback, for an evenly spaced sample of deliveries |
+| `p50_ms`, `p99_ms` | from the scheduled start of a put to a watcher's callback, at the rate `offered_puts_per_s` |
 | `server_us` | CPU of the member that serves the watches, per delivery; it includes that member's part of the puts |
 | `cluster_us`, `generator_us` | the same for all members, and for the writing and watching processes |
 | `generator_percent` | the generators' share of all CPU used; above 50 they bound the rates more than the store does |
 | `sustained_per_s` | the highest rate of deliveries found with p99 below 100 ms |
 
-Each writer waits for its put, so the time of a put bounds the cases with one writer. For `sustained_per_s`, puts start
-on a fixed schedule instead, and latency counts from the scheduled time.
+For rates and CPU each writer waits for its put, so the time of a put bounds the cases with one writer. For latencies
+and `sustained_per_s`, puts start on a schedule, whether or not earlier ones have ended. It is a Poisson process,
+and the same for every store. Each case offers about half of what etcd 3.4 reaches with that many writers on two cores.
 
 Every watcher has its own callback, which counts the events of each message. A missing or extra event fails the run.
 Watchers share connections, as those of one program do, unless the case says `own connections`. On a shared connection
@@ -24,6 +25,7 @@ import asyncio
 import gc
 import math
 import multiprocessing
+import random
 import struct
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -41,13 +43,19 @@ VALUE = struct.Struct(f'd{VALUE_BYTES - 8}x')
 """The format of a put's value: the time of its start, on the machine's monotonic clock."""
 P99_S_MAX = 0.1
 PROBES = 5
-"""Steps of the search for the sustained rate. Each takes half of `--seconds`."""
+"""Steps of the search for the sustained rate. Each takes a quarter of `--seconds`."""
+SAMPLES = 8
+"""About how many deliveries of each put a watching process times."""
 DRAIN_S = 60.0
+SETTLE_S = 0.3
+"""Time for a store to flush the puts of the closed loop, which are more in a faster store."""
 
 
 class Case(NamedTuple):
     watchers: int
     connections: int
+    offered: int
+    """The puts per second at which latency is measured."""
     writers: int = 1
     search: bool = False
     on_follower: bool = False
@@ -59,16 +67,21 @@ class Case(NamedTuple):
         return f'{self.watchers} watchers{own}{writers}{", on a follower" if self.on_follower else ""}'
 
 
-CROWDS = ((100, 10), (100, 100), (1000, 20), (1000, 1000))
 CASES = (
-    Case(1, 1),
-    *(Case(*crowd) for crowd in CROWDS),
-    Case(1, 1, 16),
-    Case(10, 10, 16),
-    *(Case(*crowd, 16, search=True) for crowd in CROWDS),
-    Case(1000, 20, 16, on_follower=True),
+    Case(1, 1, 250),
+    Case(100, 10, 180),
+    Case(100, 100, 100),
+    Case(1000, 20, 60),
+    Case(1000, 1000, 20),
+    Case(1, 1, 1200, 16),
+    Case(10, 10, 850, 16),
+    Case(100, 10, 650, 16, search=True),
+    Case(100, 100, 360, 16, search=True),
+    Case(1000, 20, 300, 16, search=True),
+    Case(1000, 1000, 50, 16, search=True),
+    Case(1000, 20, 240, 16, on_follower=True),
 )
-SMOKE = (Case(1, 1), Case(10, 5, 16, search=True))
+SMOKE = (Case(1, 1, 100), Case(10, 5, 100, 16, search=True))
 
 
 class Tally:
@@ -79,7 +92,9 @@ class Tally:
         self._counts = [0] * watchers
         self._value_of = value_of
         self._delivered = delivered
-        self._stride = watchers + 1
+        self._stride = watchers // SAMPLES + 1
+        while math.gcd(self._stride, watchers) > 1:  # so that every watcher has its turn
+            self._stride += 1
         self._skip = 0
         self._samples: list[float] = []
 
@@ -146,10 +161,12 @@ class Writer:
         await asyncio.gather(*(one() for _ in range(self.case.writers)))
 
     async def open_loop(self, seconds: float, puts_per_s: float) -> None:
+        rng = random.Random(1)
+        moments = sorted(rng.uniform(0, seconds) for _ in range(math.ceil(seconds * puts_per_s)))
         began = now()
         async with asyncio.TaskGroup() as group:
-            for number in range(math.ceil(seconds * puts_per_s)):
-                due = began + number / puts_per_s
+            for moment in moments:
+                due = began + moment
                 while due > now():
                     await asyncio.sleep(max(0.001, due - now()))
                 group.create_task(self._put(due))
@@ -204,12 +221,16 @@ class Writer:
 
 
 async def write(target: Target, options: dict[str, Any], pipe: Any) -> dict[str, float]:
-    writer = Writer(await target.open(), options['case'], options['pids'], options['watchers'])
+    case, seconds = options['case'], options['seconds']
+    writer = Writer(await target.open(), case, options['pids'], options['watchers'])
     await go(pipe)
     try:
-        found = await writer.measure(writer.closed_loop(options['seconds']))
-        if writer.case.search:
-            found['sustained_per_s'] = await writer.sustained(options['seconds'] / 2, 0.7 * found['puts_per_s'])
+        found = await writer.measure(writer.closed_loop(seconds / 2))
+        await asyncio.sleep(SETTLE_S)
+        paced = await writer.measure(writer.open_loop(seconds, case.offered))
+        found |= {'p50_ms': paced['p50_ms'], 'p99_ms': paced['p99_ms'], 'offered_puts_per_s': case.offered}
+        if case.search:
+            found['sustained_per_s'] = await writer.sustained(seconds / 4, 0.7 * found['puts_per_s'])
         return found
     finally:
         for watcher, _ in writer.watchers:

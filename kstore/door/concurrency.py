@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import msgpack
@@ -179,9 +179,10 @@ class _Tap:
     def writable(self) -> bool:
         return not self._events
 
-    def send(self, message: bytes) -> None:
-        self._events += pb.WatchResponse.FromString(message).events
-        self._changed.set()
+    def send_all(self, messages: Sequence[bytes]) -> None:
+        for message in messages:
+            self._events += pb.WatchResponse.FromString(message).events
+            self._changed.set()
 
     def when_writable(self, callback: Callable[[], object]) -> None:
         self._on_writable = callback

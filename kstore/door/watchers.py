@@ -1,15 +1,17 @@
 """The watchers of etcd's clients: each gets every event from its first revision on, once and in order.
 
-A watcher listens to a feed of the hub (see kstore.mvcc.watch), whose events are encoded once for all watchers. Nothing
-is buffered for a client that does not read: its watchers note where they fell behind, and read history from there when
-it reads again.
+The watchers of one scope on one stream form a group, which listens to a feed of the hub (see kstore.mvcc.watch), whose
+events are encoded once for all watchers. Groups are served a few at a time, so that requests need not wait for all.
+Nothing is buffered for a client that does not read: its watchers note where they fell behind, and read history from
+there when it reads again.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property, partial
 from itertools import groupby
 from typing import Protocol
@@ -22,11 +24,17 @@ from kstore.door.core import Door
 from kstore.errors import Compacted, Corrupt
 from kstore.model import WatchFlag
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import FRAGMENT_BYTES, Encoding, Feed, Scope
+from kstore.mvcc.watch import FRAGMENT_BYTES, Encoding, Scope
 
 _PREV_KV = int(WatchFlag.PREV_KV)
 _READ_COST = 20
 """The cost of starting to read history, in revisions read."""
+STREAM_WEIGHT, WATCHER_WEIGHT = 1.5, 0.2
+"""What a frame costs for each stream and for each of its watchers: see `kstore.mvcc.watch.Listener.weight`."""
+WEIGHT_AT_ONCE = 48
+"""The weight of the groups that are served in one event-loop iteration."""
+GATHER_BYTES = 64 * 1024
+"""The size at which the responses for a group's watchers are sent, and the client's pace is checked."""
 
 
 class Batch:
@@ -34,7 +42,7 @@ class Batch:
 
     def __init__(self, door: Door, events: list[bytes], revision: int) -> None:
         self._door, self._events, self._revision = door, events, revision
-        self._is_small = sum(map(len, events)) <= FRAGMENT_BYTES
+        self.count, self.size = len(events), sum(map(len, events))
 
     @cached_property
     def responses(self) -> list[bytes]:
@@ -53,7 +61,7 @@ class Batch:
         return found
 
     def _parts(self) -> list[tuple[int, list[bytes]]]:
-        if self._is_small:
+        if self.size <= FRAGMENT_BYTES:
             return [(self._revision, self._events)]
         *first, last = _bundles(list(events) for _, events in groupby(self._events, _revision_of))
         return [*((_revision_of(events[-1]), events) for events in first), (self._revision, last)]
@@ -102,7 +110,7 @@ class Outlet(Protocol):
     @property
     def writable(self) -> bool: ...
 
-    def send(self, message: bytes) -> None: ...
+    def send_all(self, messages: Sequence[bytes]) -> None: ...
 
     def when_writable(self, callback: Callable[[], object]) -> None: ...
 
@@ -122,22 +130,15 @@ class Watcher:
         """Called when the watcher has caught up, or when it was closed because its next revision is compacted."""
         self.compacted = 0
         """In the second case, the oldest revision that is left."""
-        self.feed = watchers.add(self)
+        self.group = watchers.add(self)
         if start <= watchers.hub.published:
             self.fall_behind(start)
 
-    def deliver(self, batch: Batch, first: int) -> None:
-        if self.behind:
-            return
-        if first >= self.start and self.outlet.writable:
-            self.send(batch)
-        else:
-            self.fall_behind(first)
-
-    def send(self, batch: Batch) -> None:
+    def add_responses(self, batch: Batch, messages: list[bytes]) -> None:
+        """Append what must be sent to this watcher for the batch."""
         self.is_quiet = False
         for response in batch.fragments if self.accepts_fragments else batch.responses:
-            self.outlet.send(response + self._id_field)
+            messages.append(response + self._id_field)  # noqa: PERF401 — there is nearly always one
 
     def fall_behind(self, revision: int) -> None:
         self.behind = self.behind or max(revision, self.start)
@@ -146,10 +147,50 @@ class Watcher:
     def settle(self) -> bool:
         """Send the events that the feed still holds. Returns whether the client has all up to the present."""
         self._watchers.hub.settle(self.scope)
+        self.group.flush()
         return not self.behind
 
     def close(self) -> None:
         self._watchers.remove(self)
+
+
+class Group:
+    """The watchers of one scope and one outlet. Flush it wherever its feed is settled."""
+
+    def __init__(self, all_watchers: Watchers, outlet: Outlet, scope: Scope) -> None:
+        self._all, self._outlet = all_watchers, outlet
+        self._batches: list[tuple[Batch, int]] = []
+        self.watchers: dict[Watcher, None] = {}
+        self.feed = all_watchers.hub.join(scope, self)
+
+    @property
+    def weight(self) -> float:
+        return STREAM_WEIGHT + WATCHER_WEIGHT * len(self.watchers)
+
+    def deliver(self, batch: Batch, first: int) -> None:
+        if not self._batches:
+            self._all.enqueue(self)
+        self._batches.append((batch, first))
+        self._all.hub.events += batch.count * (len(self.watchers) - 1)  # the hub has counted one
+
+    def flush(self) -> None:
+        """Send what was delivered."""
+        batches, self._batches = self._batches, []
+        messages: list[bytes] = []
+        size, writable = 0, self._outlet.writable
+        for batch, first in batches:
+            for watcher in tuple(self.watchers):
+                if watcher.behind:
+                    continue
+                if first < watcher.start or not writable:
+                    watcher.fall_behind(first)
+                    continue
+                watcher.add_responses(batch, messages)
+                size += batch.size
+                if size >= GATHER_BYTES:
+                    self._outlet.send_all(messages)
+                    messages, size, writable = [], 0, self._outlet.writable
+        self._outlet.send_all(messages)
 
 
 def _weight(scope: Scope) -> int:
@@ -163,6 +204,9 @@ class Watchers:
         self._door, self._store, self.hub = door, door.member.store, door.member.hub
         self._encoding = _Protobuf(door)
         self._all: dict[Watcher, None] = {}
+        self._groups: dict[tuple[Outlet, Scope], Group] = {}
+        self._queue: deque[Group] = deque()
+        """The groups that have something to send. While there is one, `_flush` is scheduled."""
         self._due: dict[Watcher, None] = {}
         """The watchers that are behind and whose client reads. The newest is served first, as it is least behind."""
         self._blocked: dict[Outlet, dict[Watcher, None]] = {}
@@ -175,12 +219,16 @@ class Watchers:
     def scope(self, key: bytes, end: bytes | None, flags: int = 0) -> Scope:
         return Scope(key, end, flags, self._encoding)
 
-    def add(self, watcher: Watcher) -> Feed:
+    def add(self, watcher: Watcher) -> Group:
         self.hub.settle(watcher.scope)
+        place = watcher.outlet, watcher.scope
+        group = self._groups[place] = self._groups.get(place) or Group(self, *place)
+        group.flush()
+        group.watchers[watcher] = None
         self._all[watcher] = None
         self.hub.watches += 1
         self.weight += _weight(watcher.scope)
-        return self.hub.join(watcher.scope, watcher)
+        return group
 
     def remove(self, watcher: Watcher) -> None:
         if watcher in self._all:
@@ -189,7 +237,25 @@ class Watchers:
             self._blocked.get(watcher.outlet, {}).pop(watcher, None)
             self.hub.watches -= 1
             self.weight -= _weight(watcher.scope)
-            self.hub.leave(watcher.feed, watcher)
+            group = watcher.group
+            del group.watchers[watcher]
+            if not group.watchers:
+                del self._groups[watcher.outlet, watcher.scope]
+                self.hub.leave(group.feed, group)
+
+    def enqueue(self, group: Group) -> None:
+        if not self._queue:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._queue.append(group)
+
+    def _flush(self) -> None:
+        budget: float = WEIGHT_AT_ONCE
+        while self._queue and budget > 0:
+            group = self._queue.popleft()
+            budget -= group.weight
+            group.flush()
+        if self._queue:
+            asyncio.get_running_loop().call_soon(self._flush)
 
     def forget(self, outlet: Outlet) -> None:
         """Drop what is known of an outlet that has closed."""
@@ -212,7 +278,8 @@ class Watchers:
 
     def _restart(self, served: int) -> None:
         """Resume all watchers from history, because a snapshot has replaced the state."""
-        for watcher in self._all:
+        for watcher in tuple(self._all):
+            watcher.group.flush()
             watcher.fall_behind(served + 1)
 
     def _schedule(self) -> None:
@@ -249,11 +316,14 @@ class Watchers:
             batch, last = slices[place]
             watcher.behind = last + 1
             if batch is not None:
-                watcher.send(batch)
+                messages: list[bytes] = []
+                watcher.add_responses(batch, messages)
+                watcher.outlet.send_all(messages)
         if watcher.behind <= self.hub.published:
             self.catch_up(watcher)
         else:
             self.hub.settle(watcher.scope)  # history has covered the pending events
+            watcher.group.flush()
             watcher.behind = 0
             watcher.on_settled()
         return cost

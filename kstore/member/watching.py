@@ -45,6 +45,7 @@ class Subscription:
     """A feed on this connection."""
 
     __slots__ = ('_outlet', 'behind', 'feed', 'watches')
+    weight = 1.0
 
     def __init__(self, hub: Hub, scope: Scope, outlet: Outlet) -> None:
         self._outlet = outlet

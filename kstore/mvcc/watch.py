@@ -5,9 +5,10 @@ the same feed once it has caught up with the present: the events of a batch are 
 delivering them costs a listener one append of shared bytes. Watches in the past read `history` until they reach the
 present.
 
-Each listener costs a system call per frame, however many events the frame holds. After sending, a feed with many
-listeners therefore rests in proportion to their number, and sends the events of that time as one frame. An event
-that finds its feed rested leaves at once.
+Each listener costs a system call per frame, however many events the frame holds. After sending, a feed therefore
+rests, and sends the events of that time as one frame. After a single event it rests only as long as the sending takes,
+so events wait for little but each other. The rest grows with the square root of the events in the frame, which makes it
+proportional to their rate. An event that finds its feed rested leaves at once.
 
 To find the feeds of a key, the line of keys is cut at every start and end of a feed. The pieces are the leaves of a
 segment tree, so a look-up takes logarithmic time, and overlapping ranges need little memory.
@@ -16,6 +17,7 @@ segment tree, so a look-up takes logarithmic time, and overlapping ranges need l
 from __future__ import annotations
 
 import asyncio
+import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -31,7 +33,8 @@ FRAGMENT_BYTES = 1024 * 1024
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
 """Log records, and their bytes, read for one watch per event-loop iteration. A revision is never split."""
-REST_PER_LISTENER_S = 0.0002
+REST_PER_LISTENER_S = 0.000025
+"""About what it takes to send one frame to a listener of weight 1."""
 REST_S_MIN, REST_S_MAX = 0.001, 0.03
 """The shortest and longest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
 PENDING_BYTES_MAX = 256 * 1024
@@ -70,6 +73,10 @@ class Scope(NamedTuple):
 
 class Listener(Protocol):
     """A connection's subscription to a feed."""
+
+    @property
+    def weight(self) -> float:
+        """What a frame for it costs both sides, in frames of the native protocol."""
 
     def deliver(self, frames: Any, first: int, /) -> None:
         """Append shared frames whose oldest revision is `first`; must not block, may choose to read history later."""
@@ -230,8 +237,9 @@ class Hub:
         return served
 
     def _send_and_rest(self, feed: Feed) -> None:
-        rest_s = min(len(feed.listeners) * self.rest_per_listener_s, self.rest_s_max)
-        feed.resting = bool(feed.pending) and rest_s >= REST_S_MIN
+        sending_s = sum([listener.weight for listener in feed.listeners]) * self.rest_per_listener_s
+        rest_s = min(sending_s * math.sqrt(len(feed.pending)), self.rest_s_max)
+        feed.resting = rest_s >= REST_S_MIN
         if feed.resting:
             self._call_later(rest_s, self._send_and_rest, feed)
         self._send(feed)

@@ -149,7 +149,7 @@ def revisions(log: list[tuple[str, list[Any]]], name: str) -> list[list[int]]:
     return [[event[1][3] for event in f[5]] for f in frames]
 
 
-@pytest.mark.parametrize(('size', 'frames'), [(2, [[2], [3], [4]]), (10, [[2], [3, 4]])])
+@pytest.mark.parametrize(('size', 'frames'), [(10, [[2], [3], [4]]), (50, [[2], [3, 4]])])
 async def test_only_a_feed_with_many_listeners_batches_events(member: Member, size: int, frames: list[list[int]]):
     log: list[tuple[str, list[Any]]] = []
     crowd(member, size, log)
@@ -162,7 +162,7 @@ async def test_only_a_feed_with_many_listeners_batches_events(member: Member, si
 @pytest.mark.parametrize('cause', ['progress', 'snapshot', 'join', 'size'])
 async def test_a_pausing_feed_sends_its_pending_events_early_when_it_must(member: Member, cause: str):
     log: list[tuple[str, list[Any]]] = []
-    first = crowd(member, 10, log)[0]
+    first = crowd(member, 50, log)[0]
     put(member)
     put(member, bytes(300_000 if cause == 'size' else 1))
     if cause == 'progress':
@@ -189,3 +189,17 @@ async def test_an_answer_does_not_wait_for_the_events_of_other_connections(membe
     for connection in connections:
         connection.connection_lost(None)
     assert member.hub.watches == len(member.hub) == 0
+
+
+async def test_a_feed_rests_longer_only_when_events_come_faster(member: Member):
+    rests: list[tuple[float, Any, Any]] = []
+    member.hub._call_later = lambda *timer: rests.append(timer)
+    crowd(member, 80, [])
+    put(member)
+    for events in (16, 400, 1, 0):
+        for _ in range(events):
+            put(member)
+        _, wake, feed = rests[-1]
+        wake(feed)
+    assert [seconds for seconds, _, _ in rests] == pytest.approx([0.002, 0.008, 0.03, 0.002])
+    assert not feed.resting

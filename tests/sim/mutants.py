@@ -156,6 +156,10 @@ MUTANTS = (
            '            self.hub.settle(watcher.scope)  # history has covered the pending events\n', ''),
     Mutant("the door's progress overtakes the events of a resting feed", 'unit tests/kstore/door/test_watch.py', 0, 'kstore/door/watchers.py',
            '        self._watchers.hub.settle(self.scope)\n', ''),
+    Mutant("the door's progress overtakes the events of a waiting group", 'unit tests/kstore/door/test_watch.py', 0, 'kstore/door/watchers.py',
+           '        self.group.flush()\n', ''),
+    Mutant('a snapshot discards the events of a waiting group', 'unit tests/kstore/door/test_watch.py', 0, 'kstore/door/watchers.py',
+           '            watcher.group.flush()\n            watcher.fall', '            watcher.fall'),
     # --- leases ---------------------------------------------------------------------------------------------------
     Mutant('a renewal needs no proof of leadership', 'store', 253, 'kstore/member/leasekeeper.py',
            '        self._barrier.read(ready)\n\n    def _surely_lives', '        ready(None)\n\n    def _surely_lives'),

@@ -144,6 +144,11 @@ class Call(ABC):
         if not self.is_closed:
             self._write(self._encode(message))
 
+    def send_all(self, messages: Sequence[bytes]) -> None:
+        """Send the messages as one piece of the body, which is cheaper for both sides."""
+        if messages and not self.is_closed:
+            self._write(b''.join(map(self._encode, messages)))
+
     def reply(self, message: bytes) -> None:
         self.send(message)
         self.end()

@@ -196,3 +196,20 @@ async def test_a_watch_over_the_limit_is_refused_and_its_stream_goes_on(store, m
         (1, True, False),
     ]
     assert 'its limit' in found[0].cancel_reason
+
+
+@simulated()
+async def test_events_that_wait_for_their_streams_turn_come_before_progress_and_not_to_a_new_watcher(store):
+    etcd, member = await store.etcd(), store.member
+    stream = await watching(etcd)
+    (group,) = next(iter(member.hub._feeds.values())).listeners
+    group._all.enqueue = lambda group: None  # its turn never comes
+    await put(etcd)
+    stream.send(progress_request={})
+    assert [(r.watch_id, revisions([r])) for r in await responses(stream)] == [(0, [2]), (-1, [])]
+    await put(etcd)
+    stream.send(create_request={'key': group.feed.scope.key, 'range_end': group.feed.scope.end, 'start_revision': 3})
+    assert [(r.watch_id, revisions([r])) for r in await responses(stream) if r.events] == [(0, [3]), (1, [3])]
+    await put(etcd)
+    member.hub.restart()
+    assert [(r.watch_id, revisions([r])) for r in await responses(stream)] == [(0, [4]), (1, [4])]
