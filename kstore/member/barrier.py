@@ -38,7 +38,7 @@ class ReadBarrier:
             self._wake()
         if not self._scheduled and not self.in_round:
             self._scheduled = True
-            self._loop.call_soon(self._start_round)
+            self._loop.call_soon(self._start_now)
 
     async def passed(self) -> None:
         """Wait until the local state is up to date. Raises NoLeader at the deadline."""
@@ -57,8 +57,12 @@ class ReadBarrier:
                 ready(NoLeader('no leader confirmed the read in time'))
         self._start_round()
 
-    def _start_round(self) -> None:
+    def _start_now(self) -> None:
         self._scheduled = False
+        self._start_round()
+        self._node.received()
+
+    def _start_round(self) -> None:
         if self.in_round or not self.waiting:
             return
         self.in_round = True

@@ -142,11 +142,6 @@ class Store:
         raw = self.engine.get(_KEYS, key)
         return None if raw is None else Place._make(_PLACE.unpack(raw))
 
-    def mod_revision(self, key: bytes) -> int:
-        """The revision of a key's newest version; 0 when the key does not exist."""
-        raw = self.engine.get(_KEYS, key)
-        return 0 if raw is None else int.from_bytes(raw[8:16], 'big')
-
     def current(self, key: bytes) -> bytes | None:
         """The packed newest version, None when the key does not exist."""
         raw = self.engine.get(_KEYS, key)
@@ -287,8 +282,19 @@ class Store:
 
     def put(self, key: bytes, value: bytes, lease: int, revision: int, sub: int) -> Change:
         """Write a version of `key` at `revision`; the caller has checked that `lease` exists."""
+        return self._write(key, value, lease, revision, sub, raw=self.engine.get(_KEYS, key))
+
+    def swap(self, key: bytes, mod: int, value: bytes, lease: int) -> Change | None:
+        """`put` at a new revision, if the key's newest version has the revision `mod`, which is 0 for no version."""
+        raw = self.engine.get(_KEYS, key)
+        if (0 if raw is None else int.from_bytes(raw[8:16], 'big')) != mod:
+            return None
+        self.revision += 1
+        return self._write(key, value, lease, self.revision, 0, raw=raw)
+
+    def _write(self, key: bytes, value: bytes, lease: int, revision: int, sub: int, *, raw: bytes | None) -> Change:
+        """`raw` is the packed place of the key's newest version."""
         engine = self.engine
-        raw = engine.get(_KEYS, key)
         if raw is None:
             create, version, before = revision, 1, _NOWHERE
             dead = engine.get(_DEAD, key)

@@ -174,9 +174,8 @@ def swap(store: Store, compares: Any, success: Any, failure: Any, level: int = L
             (target, relation, then, otherwise) == _SWAP and key == put_key == read_key and type(mod) is int
         ):
             parse_put(check_key(key, level), value, lease, level=level)
-            if store.mod_revision(key) == mod and (not lease or lease in store.leases):
-                store.revision += 1
-                return store.put(key, value, lease, store.revision, 0)
+            if not lease or lease in store.leases:
+                return store.swap(key, mod, value, lease)
     return None
 
 

@@ -10,12 +10,16 @@ from kstore.raft.progress import Progress, State
 if TYPE_CHECKING:
     from kstore.raft.core import RaftCore
 
+COMMITS_HELD_MAX = 8
+"""A follower without watches learns of commits in steps of this many entries, which it applies together."""
+
 
 def feed(core: RaftCore, follower: int, pr: Progress, *, announce: bool) -> None:
     """Send the entries that the follower lacks. announce: send a new commit index even without entries."""
     log = core.log
     while pr.next <= log.last and not pr.paused:
-        if not _append(core, follower, pr, with_entries=True):
+        held = pr.patient and not announce and log.committed - pr.sent_commit < COMMITS_HELD_MAX
+        if not _append(core, follower, pr, with_entries=True, held=held):
             return
     if pr.state is not State.REPLICATE:
         if not pr.paused:
@@ -26,7 +30,9 @@ def feed(core: RaftCore, follower: int, pr: Progress, *, announce: bool) -> None
         _append(core, follower, pr, hint=NOTICE if core.config.thrifty else 0)
 
 
-def _append(core: RaftCore, follower: int, pr: Progress, *, with_entries: bool = False, hint: int = 0) -> bool:
+def _append(
+    core: RaftCore, follower: int, pr: Progress, *, with_entries: bool = False, held: bool = False, hint: int = 0
+) -> bool:
     """Send one append, or start a snapshot when what the follower needs is gone. Returns False for the latter."""
     log = core.log
     previous = pr.next - 1
@@ -35,9 +41,10 @@ def _append(core: RaftCore, follower: int, pr: Progress, *, with_entries: bool =
         core.post(Message(MessageType.SNAPSHOT, follower, core.id, core.term, index=log.applied))
         return False
     entries = tuple(log.slice(pr.next, log.last, core.config.append_bytes_max)) if with_entries else ()
-    position = previous, log.term(previous), log.committed
+    commit = pr.sent_commit if held else log.committed
+    position = previous, log.term(previous), commit
     core.post(Message(MessageType.APPEND, follower, core.id, core.term, *position, hint=hint, entries=entries))
     last = previous + len(entries)
-    pr.sent_commit = min(log.committed, last)
+    pr.sent_commit = min(commit, last)
     pr.sent(last, sum([len(e.data) for e in entries]))
     return True

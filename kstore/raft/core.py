@@ -323,17 +323,9 @@ class RaftCore:
         if terms or self._open_terms:  # never reveal a term that a crash could still undo
             self._durable[:0] = self._now
             self._now.clear()
-        rd = Ready(
-            send_now=tuple(self._now),
-            snapshot=self._snapshot,
-            hard_state=state,
-            entries=entries,
-            must_sync=must_sync,
-            send_durable=tuple(self._durable),
-            committed=committed,
-            reads=tuple(self._reads),
-            soft_state=None if soft is shown else soft,
-        )
+        now, durable, reads = tuple(self._now), tuple(self._durable), tuple(self._reads)
+        changed = None if soft is shown else soft
+        rd = Ready(now, self._snapshot, state, entries, must_sync, durable, committed, reads, changed)
         self._shown, self._snapshot = soft, None
         self._now.clear()
         self._durable.clear()
@@ -348,12 +340,12 @@ class RaftCore:
 
     def advance(self) -> None:
         """Confirm that the oldest open Ready is on disk, if it had to be. Raises IndexError when none is open."""
-        self._settled = False
         done = self._open.popleft()
         self._open_terms -= done.terms
-        self.log.written(done.epoch, done.last)
-        if self.leading is not None:
-            self.leading.stored()
+        if self.log.written(done.epoch, done.last):
+            self._settled = False
+            if self.leading is not None:
+                self.leading.stored()
 
     def _applied(self, committed: Sequence[Entry]) -> None:
         for e in committed:

@@ -152,10 +152,12 @@ class RaftLog:
         lo, self.handed = self.handed - self.offset, self.last
         return tuple(self._entries[lo:])
 
-    def written(self, epoch: int, last: int) -> None:
-        """Record that everything handed out in `epoch`, up to and including `last`, is on disk."""
-        if epoch == self.epoch:
-            self.stable = max(self.stable, last)
+    def written(self, epoch: int, last: int) -> bool:
+        """Record that everything handed out in `epoch`, up to `last`, is on disk. Returns whether that is news."""
+        if epoch != self.epoch or last <= self.stable:
+            return False
+        self.stable = last
+        return True
 
     def take_committed(self, bytes_max: int) -> tuple[Entry, ...]:
         """The next entries for the state machine, some `bytes_max` at a time."""

@@ -218,7 +218,7 @@ class Node:
             self._schedule()
 
     def received(self) -> None:
-        """Mark the end of a burst of `receive` calls. This iterates at once, unless proposals wait to share a sync."""
+        """Mark the end of a burst of input. This iterates at once, unless proposals wait to share a sync."""
         core = self._core
         if self._next_iteration is not None and core is not None and core.leader != NO_ONE and not self._proposals:
             self._iterate()

@@ -114,8 +114,8 @@ MUTANTS = (
            'isinstance(result, LogFull) and not ticket.may_be_applied', 'isinstance(result, LogFull)'),
     Mutant('a swap is refused without asking who leads', 'store', 149, 'kstore/member/contention.py',
            'self._barrier.read(lambda error: self._proved(line, arrived, error))', 'self._proved(line, arrived, None)'),
-    Mutant('a swap wins against a newer version', 'store', 1, 'kstore/mvcc/txn.py',
-           'store.mod_revision(key) == mod', 'store.mod_revision(key) >= mod'),
+    Mutant('a swap wins against a newer version', 'store', 1, 'kstore/mvcc/store.py',
+           "'big')) != mod:", "'big')) < mod:"),
     Mutant('the level waits for a command that needs it', 'unit tests/sim/kstore/test_store_simulation.py::test_a_store_raises_its_level_as_soon_as_its_last_member_has_started', 0, 'kstore/member/levels.py',
            'self._raise(lambda raised: None)', 'pass'),
     # --- watches --------------------------------------------------------------------------------------------------
