@@ -2,7 +2,7 @@
 
 Each proxy has one process on one core. Load and backend (nginx, 512 bytes) share the other cores. Requests carry a
 browser's headers, and both proxies add the same X-Forwarded headers. The table has 100 hosts with 5 paths each.
-Cases: `plain` and `tls` repeat one GET; `varied` changes its path and a header; `post` avoids the proxy's shortcut;
+Cases: `plain` and `tls` repeat one GET; `varied` changes its path and a header; `post` sends 100 bytes;
 `http2` has 10 streams on each connection; in `processes` nothing is pinned.
 """
 

@@ -266,8 +266,9 @@ def _share(mirror: Obj) -> float:
 
 
 def _header(request: Request, name: bytes) -> bytes | None:
-    request.spend(100 + 10 * len(request.headers))
-    return request.authority if name == b'host' else request.header(name)
+    values = [request.authority] if name == b'host' else request.values(name)
+    request.spend(100 + len(request.headers) // 8 + 50 * len(values))
+    return b','.join(values) if values else None
 
 
 def _parameter(request: Request, name: bytes) -> bytes | None:

@@ -6,6 +6,7 @@ import asyncio
 import copy
 import os
 import ssl
+from binascii import hexlify
 from collections.abc import Awaitable, Iterator
 from dataclasses import dataclass, field
 from random import Random
@@ -13,10 +14,9 @@ from typing import Protocol
 
 from kcore.tasks import start_detached
 from kingress.proxy.http1 import tunnel
-from kingress.proxy.http1_backend import Http1Backend
 from kingress.proxy.peers import Downstream, Upstream
 from kingress.proxy.pool import Pool
-from kingress.routing.messages import METHODS, UNKNOWN, Filter, Header, Malformed, Request, Response, answer
+from kingress.routing.messages import METHODS, UNKNOWN, Filter, Malformed, Request, Response, answer
 from kingress.routing.paths import normalise
 from kingress.routing.table import Address, Backend, Limits, Rule, Site
 
@@ -26,9 +26,8 @@ ENDPOINTS_TRIED_MAX = 5
 MIRRORS_MAX, MIRROR_BYTES_MAX = 256, 1 << 20
 """Most mirrored requests in flight, and how far one may lag. Further copies are dropped, so they slow no client."""
 MIRROR_LIMITS = Limits(total_s=30)
-Started = tuple[Rule, Address, Http1Backend | None]
-"""How far the shortcut has come: its choices, and the connection on which it has sent the request."""
 _UNROUTED = Rule(())
+_FORWARDED = METHODS - {b'CONNECT'}
 _IDEMPOTENT = frozenset({b'GET', b'HEAD', b'OPTIONS', b'PUT', b'DELETE', b'TRACE'})
 
 
@@ -52,9 +51,6 @@ class Door:
     connections: set[Connection] = field(default_factory=set)
     mirrors: int = 0
 
-    def request_id(self) -> bytes:
-        return b'%032x' % self.rng.getrandbits(128)
-
 
 @dataclass(frozen=True, slots=True)
 class Session:
@@ -64,7 +60,8 @@ class Session:
     client: str
     tls: bool
     server_name: bytes
-    forwarded: list[Header]
+    forwarded: bytes
+    """The header lines that tell a backend about the client."""
 
 
 class Exchange:
@@ -88,40 +85,23 @@ class Exchange:
     def start(self) -> None:
         request, session = self._request, self._session
         try:
-            if request.method == b'CONNECT':
-                raise Malformed('this is no forward proxy', 405)
-            if request.method not in METHODS and request.method.upper() in METHODS:  # some backends ignore case
-                raise Malformed('the method must be in upper case')
+            if request.method not in _FORWARDED:
+                _check_method(request.method)
             normalise(request)
-            self._add_forwarding()
+            request.headers = b'%bX-Request-ID: %b\r\n%bX-Forwarded-Host: %b\r\n' % (
+                request.headers,
+                request.id or hexlify(session.door.rng.getrandbits(128).to_bytes(16)),
+                session.forwarded,
+                request.authority,
+            )
             rule = session.door.site.find(request.authority, session.server_name, request.path, request)
         except Malformed as e:
-            self.fail(e.status, str(e))
+            self.refuse(e)
             return
         if rule is None:
             self.fail(404, 'no rule matches this host and path')
             return
         self.follow(rule)
-
-    def take_over(self, started: Started) -> None:
-        """Continue a request that the shortcut has started. It is called instead of `start`."""
-        self._rule, self._address, connection = started
-        self._backend = self._rule.backends[0]
-        self._add_forwarding()
-        if connection is None:
-            self._task = start_detached('connect', self._connect())
-        else:
-            self._up, self._reused = connection, True
-            connection.take_over(self, self._request)
-
-    def _add_forwarding(self) -> None:
-        request = self._request
-        if not (own := request.header(b'x-request-id')):
-            if own is not None:
-                request.remove({b'x-request-id'})
-            request.headers.append((b'X-Request-ID', self._session.door.request_id()))
-        request.headers += self._session.forwarded
-        request.headers.append((b'X-Forwarded-Host', request.authority))
 
     def follow(self, rule: Rule) -> None:
         self._rule, backends, limits = rule, rule.backends, rule.limits
@@ -136,19 +116,24 @@ class Exchange:
             self._timer = asyncio.get_running_loop().call_later(limits.total_s, self.fail, 504, text)
         if self._backend.filters:
             self._request.client, self._request.tls = self._session.client, self._session.tls
-        self._filter(iter(self._backend.filters))
+            self._filter(iter(self._backend.filters))
+        else:
+            self._forward()
 
     def _filter(self, filters: Iterator[Filter]) -> None:
-        request = self._request
         for apply in filters:
-            result = apply(request)
+            result = apply(self._request)
             if isinstance(result, Response):
                 self.on_response(result)
                 return
             if result is not None:
                 self._task = start_detached('filter', self._filter_later(result, filters))
                 return
-        if request.expects_continue and not request.ended:
+        self._forward()
+
+    def _forward(self) -> None:
+        request = self._request
+        if not request.ended and request.expects_continue:
             self._down.invite()
         for backend, share in self._rule.mirrors:
             if self._session.door.mirrors < MIRRORS_MAX and self._session.door.rng.random() < share:
@@ -198,6 +183,8 @@ class Exchange:
     def _begin(self, up: Upstream) -> None:
         """Send the request to the backend. One that is complete by now keeps its body, so that it can be sent again."""
         request, self._up = self._request, up
+        if self._client_full:
+            up.throttle(True)
         if request.ended:
             up.begin(request)
         else:
@@ -276,6 +263,9 @@ class Exchange:
         if 0 < limit < self._quiet_s:
             self.fail(status, f'{text} for {limit:g} s')
 
+    def refuse(self, error: Malformed) -> None:
+        self.fail(error.status, str(error))
+
     def fail(self, status: int, text: str) -> None:
         self.cancel()
         if self._responding:
@@ -294,6 +284,13 @@ class Exchange:
         if not self._request.ended:
             for mirror in self._mirrors:
                 mirror.abort()
+
+
+def _check_method(method: bytes) -> None:
+    if method == b'CONNECT':
+        raise Malformed('this is no forward proxy', 405)
+    if method.upper() in METHODS:  # some backends ignore case
+        raise Malformed('the method must be in upper case')
 
 
 class _Mirror:

@@ -2,68 +2,169 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
-from collections.abc import Iterable
+from collections.abc import Sequence
+from typing import cast
 
-from kingress.proxy.http2 import Http2, Stream, split
-from kingress.proxy.peers import Caller
-from kingress.routing.messages import HOP_BY_HOP, UNKNOWN, Header, Malformed, Request, Response
+from kcore.network.http2 import frames
+from kcore.network.http2.connection import Connection
+from kcore.network.http2.fields import Fields, check_field
+from kcore.network.http2.frames import Code, StreamViolation, Violation
+from kcore.network.http2.streams import Limits, Stream
+from kingress.proxy.http2 import CREDITS, Grown, Passage, deliver, split
+from kingress.proxy.peers import HEAD_BYTES_MAX, Caller
+from kingress.routing.messages import HOP_BY_HOP, UNKNOWN, Header, Request, Response
 
 STREAMS_MAX = 100
 STREAM_ID_MAX = 1 << 30
+LIMITS = Limits(streams=1_000, credits=CREDITS)
+"""A backend opens no streams. The number only decides for how many cancelled ones late frames are tolerated."""
+_STATUS, _LENGTH = re.compile(rb'[1-9]\d\d').fullmatch, re.compile(rb'\d{1,18}').fullmatch
 
 
-class BackendStream(Stream):
-    incoming: Response | None
-    connection: Http2Backend
+class BackendStream(Passage):
+    incoming: Response
 
-    def __init__(self, connection: Http2Backend, caller: Caller) -> None:
-        super().__init__(connection, connection.h2.get_next_available_stream_id())
-        self._caller, self.method = caller, b''
-        connection.streams[self.number], connection.idle_s = self, 0
+    def __init__(self, stream: Stream, grown: Grown, caller: Caller, scheme: bytes) -> None:
+        super().__init__(stream, grown, Response())
+        self._caller, self._scheme, self._method = caller, scheme, b''
+        self._has_head = self.unprocessed = False
+        self._due = UNKNOWN
+        """The missing bytes of the response's body."""
 
     def begin(self, request: Request) -> None:
-        self.method = request.method
+        self._method = request.method
         fields = [
-            (b':method', request.method), (b':scheme', self.connection.scheme), (b':path', request.target),
-            (b':authority', request.authority or b'localhost'), *request.headers,
+            (b':method', request.method), (b':scheme', self._scheme), (b':path', request.target),
+            (b':authority', request.authority or b'localhost'),
         ]  # fmt: skip
         if request.wants_trailers:
             fields.append((b'te', b'trailers'))
-        self._send_head(fields, request)
+        self._begin(fields, request)
+
+    def on_fields(self, found: Fields, *, end: bool) -> None:
+        """Take an interim response, the response's head, or its trailers. Raises StreamViolation."""
+        if self._has_head:
+            if not end:
+                raise StreamViolation('trailers must end the stream')
+            self._stream.receive_end(_checked(found))
+            return
+        if not found or found[0][0] != b':status' or not _STATUS(found[0][1]):
+            raise StreamViolation('the status is invalid')
+        response, status = self.incoming, int(found[0][1])
+        if status >= 200:
+            response.headers, special = split(_checked(found[1:]), HOP_BY_HOP)
+            if len(response.headers) > HEAD_BYTES_MAX or not _LENGTH(special.get(b'content-length', b'0')):
+                raise StreamViolation('the headers are too large, or the Content-Length is invalid')
+            response.status, response.length = status, int(special.get(b'content-length', UNKNOWN))
+            self._has_head, self._grown[self] = True, None
+            self._due = 0 if self._method == b'HEAD' or status in {204, 304} else response.length
+        if end:
+            self._stream.receive_end()
+
+    def on_data(self, data: bytes) -> None:
+        if not self._has_head or 0 <= self._due < len(data):
+            self._stream.reset(Code.PROTOCOL_ERROR)
+            return
+        if self._due != UNKNOWN:
+            self._due -= len(data)
+        super().on_data(data)
+
+    def on_end(self, trailers: Sequence[Header]) -> None:
+        if not self._has_head or self._due > 0:
+            self._stream.reset(Code.PROTOCOL_ERROR)
+        else:
+            super().on_end(trailers)
 
     def deliver(self) -> None:
-        assert self.incoming is not None
         if self.incoming.ended:
-            self.abort()
+            self.abort()  # if the request is still being sent
         self._caller.on_response(self.incoming)
 
-    def on_lost(self, *, unprocessed: bool = False) -> None:
-        if self.incoming is not None and self.incoming.ended:  # a reset may follow a complete response
-            self.deliver()
-        else:
-            self._caller.on_backend_lost('ended the HTTP/2 stream', unprocessed=unprocessed)
+    def on_lost(self) -> None:
+        if not self.incoming.ended:  # a reset may follow a complete response
+            self.is_over = True
+            self._caller.on_backend_lost('ended the HTTP/2 stream', unprocessed=self.unprocessed)
 
-    def on_full(self, full: bool) -> None:
+    def _on_full(self, full: bool) -> None:
         self._caller.on_backend_full(full)
 
+    def _on_sent(self) -> None:
+        """Do nothing: the response decides when the stream ends."""
 
-class Http2Backend(Http2[BackendStream]):
+
+def _checked(fields: Fields) -> Fields:
+    for name, value in fields:
+        check_field(name, value)
+    return fields
+
+
+class Http2Backend(Connection):
     def __init__(self, *, tls: bool) -> None:
-        super().__init__(client_side=True)
-        self.scheme = b'https' if tls else b'http'
+        super().__init__(LIMITS)
+        self._scheme = b'https' if tls else b'http'
+        self._grown: Grown = {}
+        self._highest, self._streams_max = -1, STREAMS_MAX
+        self.idle_s = 0
 
     @property
     def has_room(self) -> bool:
-        limit = min(STREAMS_MAX, self.h2.remote_settings.max_concurrent_streams)
-        return not self.ending and len(self.streams) < limit and self.h2.highest_outbound_stream_id < STREAM_ID_MAX
+        return not self._is_ending and len(self.streams) < self._streams_max and self._highest < STREAM_ID_MAX
 
-    def _on_head(self, number: int, fields: Iterable[Header]) -> None:
-        if stream := self.streams.get(number):
-            response = Response()
-            response.headers, special = split(fields, HOP_BY_HOP)
-            if not re.fullmatch(rb'[2-9]\d\d', special.get(b':status', b'')):
-                raise Malformed('the status is invalid')
-            response.status, response.length = int(special[b':status']), int(special.get(b'content-length', UNKNOWN))
-            stream.incoming = response
-            stream.expected = 0 if stream.method == b'HEAD' or response.status in {204, 304} else response.length
+    def open(self, caller: Caller) -> BackendStream:
+        """A new stream. Its request must begin before the next one is opened."""
+        self._highest, self.idle_s = self._highest + 2, 0
+        stream = self.streams[self._highest] = Stream(self._output, self._highest, None, is_received=False)
+        return BackendStream(stream, self._grown, caller, self._scheme)
+
+    def tick(self) -> None:
+        self.idle_s += not self.streams
+        for passage in [*map(_passage, self.streams.values())]:
+            passage.tick()
+
+    def close(self) -> None:
+        """Give up all streams."""
+        if not self._is_closed:
+            self._is_ending = self._is_closed = True
+            self._output.flush()
+            self.transport.close()
+            self._lose_streams()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._greet(cast(asyncio.Transport, transport), frames.PREFACE, {frames.ENABLE_PUSH: 0})
+
+    def _parse(self) -> None:
+        super()._parse()
+        deliver(self._grown)
+
+    def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
+        if stream := self._receiving(number):
+            _passage(stream).on_fields(found, end=end)
+
+    def _on_settings(self, values: dict[int, int]) -> None:
+        super()._on_settings(values)
+        self._streams_max = min(STREAMS_MAX, values.get(frames.MAX_CONCURRENT_STREAMS, self._streams_max))
+
+    def _on_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        """Note which requests the backend has not acted on (RFC 9113, section 8.7)."""
+        if kind == frames.RST_STREAM and number in self.streams:
+            _passage(self.streams[number]).unprocessed = int.from_bytes(payload) == Code.REFUSED_STREAM
+        elif kind == frames.GOAWAY:
+            self._is_ending, last = True, int.from_bytes(payload[:4]) & frames.ID_MASK
+            for later in [n for n in self.streams if n > last]:
+                if stream := self.streams.get(later):  # the end of one request may cancel its mirror
+                    _passage(stream).unprocessed = True
+                    stream.lose()
+        super()._on_control(kind, flags, number, payload)
+
+    def _on_violation(self, violation: Violation) -> None:
+        self.close()
+
+    def _on_ending(self) -> None:
+        if not self.streams:
+            self.close()
+
+
+def _passage(stream: Stream) -> BackendStream:
+    return cast(BackendStream, stream.receiver)

@@ -3,111 +3,131 @@
 from __future__ import annotations
 
 import asyncio
-import re
-from collections.abc import Iterable
+from typing import cast
 
-from h2.errors import ErrorCodes
-from hyperframe.frame import GoAwayFrame
-
+from kcore.network.http2.fields import Head
+from kcore.network.http2.frames import Code, StreamViolation, Violation
+from kcore.network.http2.server import ServerConnection
+from kcore.network.http2.streams import Limits, Stream
 from kingress.proxy.exchange import IDLE_S, Exchange, Session
-from kingress.proxy.http2 import Http2, Stream, split
-from kingress.proxy.peers import NOT_FROM_CLIENTS
-from kingress.routing.messages import TOKEN, UNKNOWN, Header, Malformed, Request, Response
+from kingress.proxy.http2 import CREDITS, Grown, Passage, deliver, split
+from kingress.proxy.peers import HEAD_BYTES_MAX, NOT_FROM_CLIENTS, too_large
+from kingress.routing.messages import UNKNOWN, Request, Response, lines_of
 
 RESETS_PER_S_MAX = 500
-"""A client that resets streams faster is cut off (rapid reset, CVE-2023-44487)."""
-_METHOD, _TARGET = re.compile(TOKEN).fullmatch, re.compile(rb'/[^\x00-\x20]*').fullmatch
+"""A client that resets streams faster is cut off (rapid reset, CVE-2023-44487). Refused streams count too."""
+LIMITS = Limits(credits=CREDITS)
+_APART = NOT_FROM_CLIENTS | {b'cookie', b'x-request-id'}
 
 
-class ClientStream(Stream):
+def _request(head: Head) -> Request:
+    """Raises StreamViolation."""
+    request = Request()
+    request.method, request.authority, request.target, fields, length = head
+    request.headers, special = split(fields, _APART)
+    request.length = UNKNOWN if length is None else length
+    if special:
+        if b'host' in special:
+            request.authority = request.authority or special[b'host']
+            if request.authority != special[b'host']:
+                raise StreamViolation('the Host header differs from the authority')
+        if b'cookie' in special:
+            request.headers += lines_of([(b'cookie', special[b'cookie'])])
+        if b'expect' in special:
+            request.expects_continue = special[b'expect'].lower() == b'100-continue'
+        request.id, request.wants_trailers = special.get(b'x-request-id', b''), b'te' in special
+    if not request.authority:
+        raise StreamViolation('the authority is missing')
+    return request
+
+
+class ClientStream(Passage):
     incoming: Request
-    connection: Http2Client
-    exchange: Exchange | None = None
+
+    def __init__(self, connection: Http2Client, stream: Stream, request: Request) -> None:
+        super().__init__(stream, connection.grown, request)
+        self._connection = connection
+        self._exchange: Exchange | None = None
 
     def deliver(self) -> None:
-        if self.exchange is not None:
-            self.exchange.on_request_body()
+        if self._exchange is not None:
+            self._exchange.on_request_body()
+            return
+        request = self.incoming
+        self._exchange = exchange = Exchange(self._connection.session, self, request)
+        if len(request.target) + len(request.headers) + len(request.id) > HEAD_BYTES_MAX:
+            exchange.refuse(too_large())
         else:
-            self.exchange = Exchange(self.connection.session, self, self.incoming)
-            self.exchange.start()
+            exchange.start()
 
     def invite(self) -> None:
-        self.connection.h2.send_headers(self.number, [(b':status', b'100')])
-        self.connection.flush_soon()
+        self._stream.begin([(b':status', b'100')])
 
     def begin(self, response: Response) -> None:
         if self.incoming.method == b'HEAD':
             response.body = b''
-        self._send_head([(b':status', b'%d' % response.status), *response.headers], response)
+        self._begin([(b':status', b'%d' % response.status)], response)
 
-    def on_sent(self) -> None:
-        self.sent, self.exchange = True, None
-        if self.incoming.ended:
-            del self.connection.streams[self.number]
-        else:
-            self.abort(ErrorCodes.NO_ERROR)
+    def _on_sent(self) -> None:
+        self.is_over, self._exchange = True, None
+        if not self._stream.is_closed:
+            self.abort(Code.NO_ERROR)
 
-    def on_lost(self, *, unprocessed: bool = False) -> None:
-        if self.exchange is not None:
-            self.exchange.cancel()
+    def on_lost(self) -> None:
+        self._connection.resets += 1
+        self.is_over, exchange, self._exchange = True, self._exchange, None
+        if exchange is not None:
+            exchange.cancel()
 
-    def on_full(self, full: bool) -> None:
-        if self.exchange is not None:
-            self.exchange.on_client_full(full)
+    def _on_full(self, full: bool) -> None:
+        if self._exchange is not None:
+            self._exchange.on_client_full(full)
+
+    def tick(self) -> None:
+        super().tick()
+        if self._exchange is not None:
+            self._exchange.tick()
 
 
-class Http2Client(Http2[ClientStream]):
+class Http2Client(ServerConnection):
     def __init__(self, session: Session, transport: asyncio.Transport) -> None:
-        super().__init__(client_side=False)
+        super().__init__(transport, LIMITS)
         self.session = session
-        self.connection_made(transport)
+        self.grown: Grown = {}
+        self.resets = self._idle_s = 0
 
-    def _on_head(self, number: int, fields: Iterable[Header]) -> None:
-        self.streams[number] = stream = ClientStream(self, number)
-        if self.ending:
-            stream.abort(ErrorCodes.REFUSED_STREAM)
-            return
-        request, self.idle_s = Request(), 0
-        request.headers, special = split(fields, NOT_FROM_CLIENTS)
-        request.method, request.target = special.get(b':method', b''), special.get(b':path', b'')
-        if not _METHOD(request.method) or not _TARGET(request.target):
-            raise Malformed('the method or the path is invalid')
-        request.authority = special.get(b':authority') or special.get(b'host', b'')
-        request.length = stream.expected = int(special.get(b'content-length', UNKNOWN))
-        request.expects_continue = special.get(b'expect', b'').lower() == b'100-continue'
-        request.wants_trailers = b'te' in special
-        stream.incoming = request
+    def on_request(self, stream: Stream, head: Head) -> None:
+        request = _request(head)
+        request.ended, self._idle_s = stream.is_received, 0
+        self.grown[ClientStream(self, stream, request)] = None
 
-    def data_received(self, data: bytes) -> None:
-        super().data_received(data)
-        if self._resets > RESETS_PER_S_MAX:
-            self.h2.close_connection(ErrorCodes.ENHANCE_YOUR_CALM)
-            self.close()
-        elif self.full and not self.transport.is_closing():  # answers to PINGs would pile up
-            self.transport.pause_reading()
+    def _parse(self) -> None:
+        super()._parse()
+        if self.resets > RESETS_PER_S_MAX and not self._is_closed:
+            self.close(Code.ENHANCE_YOUR_CALM, 'too many streams were reset')
+        deliver(self.grown)
 
-    def resume_writing(self) -> None:
-        if not self.transport.is_closing():
-            self.transport.resume_reading()
-        super().resume_writing()
+    def _refuse(self, number: int, code: Code) -> None:
+        stream = self.streams.get(number)
+        self.resets += stream is None or not isinstance(stream.receiver, ClientStream)  # `on_lost` counts the others
+        super()._refuse(number, code)
+
+    def _on_violation(self, violation: Violation) -> None:
+        """Close without a line in the log, which anybody could fill."""
+        self.close(violation.code, str(violation))
 
     def drain(self) -> None:
-        if not self.ending and not self.transport.is_closing():
-            self.ending = True
-            goodbye = GoAwayFrame(last_stream_id=self.h2.highest_inbound_stream_id).serialize()
-            self.transport.write(self.h2.data_to_send() + goodbye)
-            self.flush_soon()
+        self.close()
 
     def abort(self) -> None:
         self.transport.abort()
 
     def tick(self) -> None:
-        self._resets, self.idle_s = 0, 0 if self.streams else self.idle_s + 1
-        for stream in [*self.streams.values()]:
-            if stream.exchange is not None:
-                stream.exchange.tick()
-        if self.idle_s >= IDLE_S:
-            (self.abort if self.ending else self.drain)()
+        self.resets, self._idle_s = 0, 0 if self.streams else self._idle_s + 1
+        for passage in [stream.receiver for stream in self.streams.values()]:
+            cast(ClientStream, passage).tick()
+        if self._idle_s >= IDLE_S:
+            (self.abort if self._is_ending else self.drain)()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.session.door.connections.discard(self)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import product
 from typing import Protocol, TypeVar
 
-from kingress.routing.messages import HOP_BY_HOP, Message, Request, Response
+from kingress.routing.messages import HOP_BY_HOP, Malformed, Message, Request, Response
 
 HEAD_BYTES_MAX = 64 * 1024
 FORWARDING = frozenset(
@@ -44,14 +44,6 @@ class Downstream(Peer[Response], Protocol):
         """Send 100 Continue."""
 
 
-class Express(Protocol):
-    """A `Shortcut` as its backend sees it."""
-
-    def answer(self, data: bytes) -> bool: ...
-
-    def leave(self) -> None: ...
-
-
 class Caller(Protocol):
     """An exchange as its backend sees it."""
 
@@ -63,3 +55,7 @@ class Caller(Protocol):
 
     def on_backend_full(self, full: bool) -> None:
         """The backend's send buffer has filled or drained."""
+
+
+def too_large() -> Malformed:
+    return Malformed(f'the headers exceed the limit of {HEAD_BYTES_MAX} bytes', 431)

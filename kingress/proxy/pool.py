@@ -9,8 +9,9 @@ import ssl
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import cache, partial
 
+from kingress.proxy.http1 import Outbox
 from kingress.proxy.http1_backend import Http1Backend
-from kingress.proxy.http2_backend import BackendStream, Http2Backend
+from kingress.proxy.http2_backend import Http2Backend
 from kingress.proxy.peers import Caller, Upstream
 from kingress.routing.table import Address, Backend, Wire
 
@@ -46,6 +47,7 @@ class Pool:
     def __init__(self, lookup: Lookup, dial: Dial) -> None:
         self._lookup, self._dial = lookup, dial
         self._connections: dict[tuple[Address, Wire], _Connections] = {}
+        self.outbox = Outbox()
         self._turns: dict[tuple[str, str], int] = {}
         self._shunned: dict[Address, int] = {}
 
@@ -66,28 +68,24 @@ class Pool:
     def forget(self, service: str) -> None:
         self._turns = {key: turn for key, turn in self._turns.items() if key[0] != service}
 
-    def idle(self, address: Address, wire: Wire) -> Http1Backend | None:
-        known = self._connections.get((address, wire))
-        while known and known.idle:
-            connection = known.idle.popitem()[0]
-            if not connection.transport.is_closing():
-                return connection
-        return None
-
     def take(self, address: Address, wire: Wire, caller: Caller) -> Upstream | None:
         """An upstream on an open connection to the endpoint; None if no connection is free."""
-        if connection := self.idle(address, wire):
-            connection.caller = caller
-            return connection
-        if known := self._connections.get((address, wire)):
-            for shared in known.shared:
-                if shared.has_room:
-                    return BackendStream(shared, caller)
+        known = self._connections.get((address, wire))
+        if known is None:
+            return None
+        while known.idle:
+            connection = known.idle.popitem()[0]
+            if not connection.transport.is_closing():
+                connection.caller = caller
+                return connection
+        for shared in known.shared:
+            if shared.has_room:
+                return shared.open(caller)
         return None
 
     async def open(self, address: Address, wire: Wire, caller: Caller, timeout_s: float) -> Upstream:
         """An upstream on a new connection to the endpoint. Raises OSError."""
-        factory = partial(_connection, wire)
+        factory = partial(_connection, wire, self.outbox)
         tls, name = (_client_context(wire.http2), address[0]) if wire.tls else (None, None)
         try:
             async with asyncio.timeout(timeout_s or None):
@@ -105,7 +103,7 @@ class Pool:
         known.all.append(connection)
         if isinstance(connection, Http2Backend):
             known.shared.append(connection)
-            return BackendStream(connection, caller)
+            return connection.open(caller)
         connection.caller, connection.idle = caller, known.idle
         return connection
 
@@ -118,10 +116,10 @@ class Pool:
                 if known.idle[connection] >= IDLE_S:
                     connection.abort()
             for shared in known.shared:
-                shared.idle_s += not shared.streams
+                shared.tick()
                 if shared.idle_s >= IDLE_S:
                     shared.close()
-            known.shared = [shared for shared in known.shared if not shared.ending]
+            known.shared = [shared for shared in known.shared if not shared.transport.is_closing()]
             known.all = [one for one in known.all if not one.transport.is_closing()]
             if not known.all:
                 del self._connections[key]
@@ -132,5 +130,5 @@ class Pool:
                 connection.transport.abort()
 
 
-def _connection(wire: Wire) -> Http1Backend | Http2Backend:
-    return Http2Backend(tls=wire.tls) if wire.http2 else Http1Backend()
+def _connection(wire: Wire, outbox: Outbox) -> Http1Backend | Http2Backend:
+    return Http2Backend(tls=wire.tls) if wire.http2 else Http1Backend(outbox)

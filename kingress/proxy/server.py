@@ -22,6 +22,7 @@ from kingress.proxy.http2_client import Http2Client
 from kingress.proxy.pool import Pool
 from kingress.routing.certificates import server_context
 from kingress.routing.filters import within
+from kingress.routing.messages import lines_of
 from kingress.routing.table import Address, Site
 
 log = structlog.get_logger('kingress.proxy')
@@ -63,10 +64,10 @@ class _Greeter(asyncio.Protocol):
             return
         tls, client = transport.get_extra_info('ssl_object'), self._client.encode()
         scheme = b'https' if tls else b'http'
-        forwarded = [
+        forwarded = lines_of([
             (b'X-Forwarded-For', client), (b'X-Real-IP', client), (b'X-Forwarded-Port', b'%d' % self._port),
             (b'X-Forwarded-Proto', scheme), (b'X-Forwarded-Scheme', scheme), (b'X-Scheme', scheme),
-        ]  # fmt: skip
+        ])  # fmt: skip
         session = Session(self._door, self._client, bool(tls), _server_names.pop(tls, b'') if tls else b'', forwarded)
         connection = (Http2Client if self._first.startswith(PREFACE) else Http1Client)(session, transport)
         self._door.connections.discard(self)

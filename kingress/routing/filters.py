@@ -8,7 +8,18 @@ from ipaddress import ip_address
 from typing import Any
 
 from kingress.routing import paths, variables
-from kingress.routing.messages import HOP_BY_HOP, TOKEN, VALUE, Filter, Header, Message, Request, Response, answer
+from kingress.routing.messages import (
+    HOP_BY_HOP,
+    TOKEN,
+    VALUE,
+    Filter,
+    Header,
+    Message,
+    Request,
+    Response,
+    answer,
+    lines_of,
+)
 from kingress.routing.table import AUTHORITY, Networks
 
 NewTarget = Callable[[Request], bytes]
@@ -35,10 +46,11 @@ def edit_headers(
 ) -> Callable[[Message], None]:
     dropped = {name.lower().encode() for name in remove} | {name.lower() for name, _ in put}
     host = next((value for name, value in put if name.lower() == b'host'), None)
-    added = [(name, value) for name, value in (*put, *add) if name.lower() != b'host']
+    added = lines_of((name, value) for name, value in (*put, *add) if name.lower() != b'host')
 
     def edit(message: Message) -> None:
-        message.remove(dropped)
+        if dropped:
+            message.remove(dropped)
         message.headers += added
         if host and isinstance(message, Request):
             message.authority = host

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+import re
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from http import HTTPStatus
+from types import MappingProxyType
 from typing import NamedTuple
 
 Header = tuple[bytes, bytes]
@@ -19,6 +20,8 @@ VALUE = rb'[^\x00-\x08\x0a-\x1f\x7f]*'
 METHODS = frozenset(b'GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH'.split())
 STEPS_MAX = 5_000_000
 """The work of finding one request's rule. A step is one instruction of RE2 for one byte, about 6 ns."""
+_LINES = re.compile(rb'([^:]++):[\t ]*+([^\r]*+)\r\n').findall
+_COLON, _CRLF = b': '.join, b'\r\n'.join
 
 
 class Origin(NamedTuple):
@@ -33,34 +36,42 @@ class Origin(NamedTuple):
 NO_ORIGIN = Origin()
 
 
-@dataclass(slots=True, eq=False)
 class Message:
-    headers: list[Header] = field(default_factory=list)
+    """A new message has the defaults of its class. Most keep them, so there is no constructor to copy them."""
+
+    headers: bytes = b''
+    """Valid header lines as in HTTP/1.1, each with its CRLF."""
     body: bytes = b''
     """The part of the body that has been received and not yet passed on."""
     length: int = UNKNOWN
     ended: bool = False
     """All of the body has been received."""
-    trailers: Sequence[Header] = ()
+    trailers: bytes = b''
     upgrade: bytes = b''
     """The protocol to switch to."""
 
+    def values(self, name: bytes) -> list[bytes]:
+        """The values of the headers with this name, which is in lower case."""
+        lines, key = self.headers, b'\n%b:' % name
+        lower, values, at = b'\n' + lines.lower(), [], 0
+        while at := lower.find(key, at) + 1:
+            values.append(lines[at + len(name) : lines.index(b'\r', at)].lstrip(b'\t '))
+        return values
+
     def header(self, name: bytes) -> bytes | None:
         """All values of a header, joined. `name` is in lower case."""
-        values = [value for key, value in self.headers if key.lower() == name]
-        return b','.join(values) if values else None
+        return b','.join(values) if (values := self.values(name)) else None
 
     def remove(self, names: Collection[bytes]) -> None:
         """Remove the headers with these names, which are in lower case."""
-        self.headers = [header for header in self.headers if header[0].lower() not in names]
+        lines = self.headers.splitlines(keepends=True)
+        self.headers = b''.join([line for line in lines if line.partition(b':')[0].lower() not in names])
 
 
-@dataclass(slots=True, eq=False)
 class Response(Message):
     status: int = 200
 
 
-@dataclass(slots=True, eq=False)
 class Request(Message):
     method: bytes = b'GET'
     target: bytes = b'/'
@@ -68,10 +79,11 @@ class Request(Message):
     path: bytes = b'/'
     """The decoded and normalised path, which rules are matched against."""
     authority: bytes = b''
+    id: bytes = b''
+    """The client's own X-Request-ID."""
     client: str = ''
     tls: bool = False
-    version: str = '1.1'
-    keep_alive: bool = True
+    is_http10: bool = False
     expects_continue: bool = False
     wants_trailers: bool = False
     after: tuple[Callable[[Response], None], ...] = ()
@@ -81,7 +93,7 @@ class Request(Message):
     origin: Origin = NO_ORIGIN
     prefix: bytes = b''
     """The path prefix of the route that matched."""
-    variables: Mapping[bytes, bytes] = field(default_factory=dict)
+    variables: Mapping[bytes, bytes] = MappingProxyType({})
     """The variables of the rule that matched, and the groups of its regular expression."""
     steps: int = 0
 
@@ -122,11 +134,22 @@ def host_of(authority: bytes) -> bytes:
     return host.lower().removesuffix(b'.')
 
 
+def lines_of(fields: Iterable[Header]) -> bytes:
+    text = _CRLF(map(_COLON, fields))
+    return text + b'\r\n' if text else b''
+
+
+def fields_of(lines: bytes) -> list[Header]:
+    """Header lines as HTTP/2 has them: with names in lower case, and without spaces around the values."""
+    return [(name.lower(), value.rstrip()) for name, value in _LINES(lines)]
+
+
 def answer(status: int, text: str = '', headers: Iterable[Header] = ()) -> Response:
     """A response of the proxy itself."""
-    response = Response([(b'server', b'kubeling'), *headers], ended=True, status=status)
+    response = Response()
+    response.status, response.headers, response.ended = status, lines_of([(b'server', b'kubeling'), *headers]), True
     if text:
-        response.headers += (b'content-type', b'text/plain; charset=utf-8'), (b'x-content-type-options', b'nosniff')
+        response.headers += b'content-type: text/plain; charset=utf-8\r\nx-content-type-options: nosniff\r\n'
         response.body = f'{status} {HTTPStatus(status).phrase}: {text}\n'.encode()
     response.length = len(response.body)
     return response

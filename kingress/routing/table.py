@@ -68,13 +68,6 @@ class Rule:
     mirrors: tuple[tuple[Backend, float], ...] = ()
     """The mirror backends, each with the share of requests that it gets."""
     prefix: bytes = b''
-    plain: Backend | None = field(init=False, default=None)
-    """The only backend of a rule that just forwards requests in HTTP/1.1."""
-
-    def __post_init__(self) -> None:
-        if len(self.backends) == 1 and not (self.conditions or self.mirrors or self.limits.total_s):
-            [only] = self.backends
-            self.plain = None if only.filters or only.wire.http2 else only
 
 
 class _Candidate(NamedTuple):

@@ -6,6 +6,7 @@ import hashlib
 import os
 import queue
 import select
+import socket
 import ssl
 
 import grpc
@@ -17,17 +18,18 @@ from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 
-from tests.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, connect
+from tests.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, connect, reply
 
 HEAD = {':method': 'POST', ':scheme': 'http', ':authority': 'x', ':path': '/'}
 DIRECT = ('grpc.enable_http_proxy', 0)
 
 
 class Frames:
-    """A client that checks nothing that it sends."""
+    """A client or server that checks nothing that it sends."""
 
-    def __init__(self, sock) -> None:
-        self.h2 = H2Connection(H2Configuration(validate_outbound_headers=False, normalize_outbound_headers=False))
+    def __init__(self, sock, *, client: bool = True) -> None:
+        config = H2Configuration(client, validate_outbound_headers=False, normalize_outbound_headers=False)
+        self.h2 = H2Connection(config)
         self.h2.initiate_connection()
         self._sock, self._events = sock, []
 
@@ -64,6 +66,7 @@ def test_nothing_is_smuggled_through_the_downgrade_to_http1(lab: Lab):
         ({'content-length': '0'}, b'GET / HTTP/1.1\r\n\r\n'), ({'content-length': '9'}, b''), ({'x y': 'z'}, b''),
         ({'content-length': '+1'}, b'x'), ({'transfer-encoding': 'chunked'}, b'0\r\n\r\n'), ({'x': 'y\r\nz: 1'}, b''),
         ({':path': '/ HTTP/1.1'}, b''), ({':method': 'GET /x'}, b''), ({'host': 'other'}, b''),
+        ({'x': ' y'}, b''), ({':authority': ''}, b''),
     ):  # fmt: skip
         with connect() as sock:
             client = Frames(sock)
@@ -143,3 +146,59 @@ def test_a_client_that_reads_slowly_is_not_timed_out(lab: Lab, raw):
             assert getattr(client.next(events.DataReceived | events.StreamReset), 'data', b'') == bytes([letter])
             lab.tick(30)
             client.h2.increment_flow_control_window(1, 1)
+
+
+def test_many_small_messages_pass_but_too_many_headers_do_not(lab: Lab):
+    lab.ingress('/ a')
+    with connect() as sock:
+        client = Frames(sock)
+        client.h2.send_headers(1, [*HEAD.items(), *[('large', 'x' * 4000)] * 17], end_stream=True)
+        assert client.next(events.ResponseReceived).headers[0] == (b':status', b'431')
+        client.h2.send_headers(3, [*HEAD.items()])
+        for number in range(3000):
+            client.h2.send_data(3, b'x', end_stream=number == 2999)
+        assert client.next(events.ResponseReceived).headers[0] == (b':status', b'200')
+    assert [seen['sha'] for seen in lab.requests] == [hashlib.sha256(b'x' * 3000).hexdigest()]
+
+
+@pytest.mark.parametrize('how', ['refused', 'not reached', 'cancelled', 'reached'])
+def test_a_post_is_sent_again_only_if_the_backend_says_that_it_has_not_acted(lab: Lab, raw, how: str):
+    lab.ingress('/ raw', nginx={'backend-protocol': 'GRPC'})
+    with connect() as client:
+        client.sendall(b'GET / HTTP/1.1\r\nHost: x\r\n\r\nPOST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nup')
+        backend = Frames(sock := raw(), client=False)
+        backend.next(events.StreamEnded)
+        backend.h2.send_headers(1, [(':status', '200')], end_stream=True)
+        assert backend.next(events.StreamEnded).stream_id == 3
+        assert reply(client).status == 200
+        if how in {'refused', 'cancelled'}:
+            backend.h2.reset_stream(3, ErrorCodes.REFUSED_STREAM if how == 'refused' else ErrorCodes.CANCEL)
+        else:
+            backend.h2.close_connection(last_stream_id=3 if how == 'reached' else 1)
+        backend.flush()
+        sock.shutdown(socket.SHUT_WR)
+        if again := how in {'refused', 'not reached'}:
+            backend = Frames(raw(), client=False)
+            assert backend.next(events.DataReceived).data == b'up'
+            backend.h2.send_headers(1, [(':status', '200')], end_stream=True)
+            backend.flush()
+        assert reply(client).status == (200 if again else 502)
+
+
+def test_nothing_is_smuggled_in_the_response_of_an_http2_backend(lab: Lab, raw):
+    lab.ingress('/ raw', nginx={'backend-protocol': 'GRPC'})
+    with connect() as client:
+        backend = None
+        for headers, status in (
+            ({'content-length': '2'}, 200), ({'content-length': '1'}, 502), ({'content-length': '3'}, 502),
+            ({'content-length': '+2'}, 502), ({'x': 'y\r\nz: 1'}, 502), ({'transfer-encoding': 'chunked'}, 502),
+            ({':status': '2000'}, 502), ({':status': '204'}, 502), ({':path': '/'}, 502), ({}, 200),
+        ):  # fmt: skip
+            client.sendall(b'POST / HTTP/1.1\r\nHost: x\r\n\r\n')
+            backend = backend or Frames(raw(), client=False)
+            number = backend.next(events.StreamEnded).stream_id
+            backend.h2.send_headers(number, [(':status', '103')])
+            backend.h2.send_headers(number, [*({':status': '200'} | headers).items()])
+            backend.h2.send_data(number, b'ok', end_stream=True)
+            backend.flush()
+            assert reply(client).status == status, headers

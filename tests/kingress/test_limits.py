@@ -188,8 +188,9 @@ async def test_the_logins_of_one_namespace_do_not_queue_before_those_of_another(
     monkeypatch.setattr(passwords, '_matches', lambda users, credentials: credentials == b'quick' or release.wait())
 
     def login(namespace: str, credentials: bytes):
-        check = passwords.basic_auth(b'', '', namespace)
-        return asyncio.ensure_future(check(Request([(b'authorization', b'Basic ' + credentials)])))
+        check, request = passwords.basic_auth(b'', '', namespace), Request()
+        request.headers = b'Authorization: Basic %b\r\n' % credentials
+        return asyncio.ensure_future(check(request))
 
     flood = [login('flood', b'slow %d' % number) for number in range(4)]
     try:

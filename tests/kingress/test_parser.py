@@ -1,28 +1,30 @@
-"""Seeded streams of requests, cut at random places: the parser finds exactly the messages that were sent."""
+"""Seeded messages, damaged and cut at random places: the parser finds what was sent, and what llhttp has seen."""
 
 from __future__ import annotations
 
+import contextlib
 import random
+from types import SimpleNamespace
 from unittest.mock import patch
 
+import httptools
 import pytest
 
-from kingress.proxy import request_line
-from kingress.proxy.exchange import Door, Session
-from kingress.proxy.http1_client import Http1Client
-from kingress.routing.messages import Request
-from kingress.routing.table import Site
-from tests.kingress.test_shortcut import DAMAGE, Tape
+from kingress.proxy import parser
+from kingress.proxy.parser import RequestParser, ResponseParser
+from kingress.proxy.peers import NOT_FROM_CLIENTS
+from kingress.routing.messages import HOP_BY_HOP, Malformed, Request, fields_of
 
+DAMAGE = b'', b'/', b'#', b' ', b'\t', b'\r', b'\n', b'\r\n', b'\r\n ', b'\r\n\t', b'\0', b':', b'0', b'\xff'
 METHODS = b'GET', b'POST', b'LIST', b'BAN', b'M-SEARCH', b'GETX', b'x.1'
 TARGETS = b'/', b'/a?q=1', '/ü?q=ü'.encode(), b'/\x85\xa0\xff'
-PARTS = b'\r\n', b'\n', b'\r', b'0\r\n\r\n', b'x', b'LIST /\xff HTTP/1.1\r\nHost: x\r\n\r\n'
+PARTS = b'\r\n', b'\n', b'\r', b'0\r\n\r\n', b'\n0\r\n', b'x', b'LIST /\xff HTTP/1.1\r\nHost: x\r\n\r\n'
 Sent = tuple[bytes, bytes, bytes]
 """A request's method, target and body."""
 
 
 def message(rng: random.Random) -> tuple[bytes, Sent]:
-    method, target, parts = rng.choice(METHODS), rng.choice(TARGETS), rng.choices(PARTS, k=rng.randrange(4))
+    method, target, parts = rng.choice(METHODS), rng.choice(TARGETS), rng.choices(PARTS, k=rng.randrange(6))
     body, chunks = b''.join(parts), b''.join(b'%x\r\n%b\r\n' % (len(part), part) for part in parts)
     rest = rng.choice([
         b'Content-Length: %d\r\n\r\n%b' % (len(body), body) if body else b'\r\n',
@@ -34,13 +36,21 @@ def message(rng: random.Random) -> tuple[bytes, Sent]:
 
 def parsed(data: bytes, rng: random.Random | None = None) -> list[Sent]:
     """The complete requests that the parser finds in the data. With `rng` the data arrive in pieces."""
-    client, at = Http1Client(Session(Door(Site(), None, random.Random(0)), '', False, b'', []), Tape()), 0
-    with patch.object(Http1Client, '_advance'), patch.object(client._shortcut, 'send', lambda data: False):
+    reader, found, request, at = RequestParser(), [], None, 0
+    with contextlib.suppress(Malformed):
         while at < len(data):
             size = rng.choice([1, 1, 2, 3, 10, 100]) if rng else len(data)
-            client.data_received(data[at : at + size])
-            at += size
-    return [(one.method, one.target, one.body) for one in client._waiting if isinstance(one, Request) and one.ended]
+            piece, at = data[at : at + size], at + size
+            while piece:
+                if request is None:
+                    request = reader.request(piece)
+                else:
+                    reader.body(request, piece)
+                if request is None or not request.ended:
+                    break
+                found.append((request.method, request.target, request.body))
+                piece, request = reader.rest, None
+    return found
 
 
 @pytest.mark.parametrize('seed', range(2))
@@ -64,7 +74,58 @@ def test_a_damaged_stream_means_the_same_however_it_is_cut():
 def test_a_body_full_of_empty_lines_is_not_cut_at_each():
     body = b'a\r\n\r\n' * 10_000
     data = b'BAN / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n' % (len(body), body)
-    with patch.object(request_line, 'after_empty_line', wraps=request_line.after_empty_line) as cut:
+    with patch.object(parser, '_after_empty_line', wraps=parser._after_empty_line) as cut:
         found = parsed(data + b'PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx')
     assert found == [(b'BAN', b'/', body), (b'PUT', b'/', b'x')]
     assert cut.call_count < 100
+
+
+HEADERS = b'Host: x\r\nAccept: */*\r\nEmpty:\r\ncontent-LENGTH: 2\r\nX_Real-IP: y\r\nTE:z\r\nTea:\t1 \r\n\r\nok'
+
+
+@pytest.mark.parametrize('line', [b'PUT / HTTP/1.1\r\n', b'HTTP/1.1 200 OK\r\n'])
+def test_the_lines_that_are_passed_on_are_the_headers_that_llhttp_has_seen(line: bytes):
+    whole, is_request, accepted = line + HEADERS, line.startswith(b'PUT'), 0
+    held_back = NOT_FROM_CLIENTS if is_request else HOP_BY_HOP
+    places = range(len(line) - 2, len(whole) - 2)
+    for data in (whole[:at] + new + whole[at + gap :] for at in places for new in DAMAGE for gap in (0, 1)):
+        try:
+            found = RequestParser().request(data) if is_request else ResponseParser().response(data, Request())
+        except Malformed:
+            continue
+        if found is not None:
+            seen, accepted = headers_by_llhttp(data, is_request=is_request), accepted + 1
+            assert fields_of(found.headers) == [field for field in seen if field[0] not in held_back], data
+            assert found.headers.count(b'\r') == found.headers.count(b'\n') == len(fields_of(found.headers)), data
+            assert found.length == int(dict(seen).get(b'content-length', -1)), data
+    assert accepted > 200
+
+
+def headers_by_llhttp(data: bytes, *, is_request: bool) -> list[tuple[bytes, bytes]]:
+    seen = []
+    callbacks = SimpleNamespace(on_header=lambda name, value: seen.append((name.lower(), value.strip())))
+    llhttp = (httptools.HttpRequestParser if is_request else httptools.HttpResponseParser)(callbacks)
+    llhttp.feed_data(data[: data.index(b'\r\n\r\n') + 4])
+    return seen
+
+
+@pytest.mark.parametrize(
+    ('start', 'more', 'status'),
+    [
+        (b'GET / HTTP/1.0\n', b'', 400), (b'\x16\x03\x01', b'', 400), (b'GET / HTTP/1.1\r\nA: b', b'\n', 400),
+        (b'GET /', b'x' * 1000, 414), (b'GET / HTTP/1.1\r\nA: ', b'x' * 1000, 431),
+        (b'PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: %b\r\n\r\n' % (b'0' * 5000), b'', 400),
+    ],
+    ids=lambda value: str(value)[:24],
+)  # fmt: skip
+def test_a_hopeless_head_is_refused_without_waiting_for_more(start: bytes, more: bytes, status: int):
+    with pytest.raises(Malformed) as refusal:
+        [*map(RequestParser().request, (start, *[more] * 70))]
+    assert refusal.value.status == status
+
+
+def test_endless_trailers_are_refused():
+    reader = RequestParser()
+    request = reader.request(b'PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n')
+    with pytest.raises(Malformed, match='exceed the limit'):
+        [reader.body(request, b'A: %b\r\n' % (b'x' * 1000)) for _ in range(70)]
