@@ -50,10 +50,10 @@ class Decoder:
         return tuple(found)
 
     def _fields(self, block: bytes) -> list[Field]:
-        """Raises IndexError and HPACKDecodingError."""
-        table, at, end = self._table, 0, len(block)
+        """Stops when there are more fields than the size limit allows. Raises IndexError and HPACKDecodingError."""
+        table, at, end, most = self._table, 0, len(block), self._head_bytes_max // FIELD_BYTES
         found: list[Field] = []
-        while at < end:
+        while at < end and len(found) <= most:
             first = block[at]
             if 0x80 < first < 0xFF:
                 found.append(table[first - 0x81])

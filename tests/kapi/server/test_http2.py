@@ -129,14 +129,16 @@ async def test_members_of_a_large_group_get_the_bytes_that_a_single_watcher_gets
 
         alone = [await watch(form, f'&labelSelector=!no{number}') for number, form in enumerate(forms)]
         grouped = [await watch(form, '') for form in forms * 2]
+        reading = asyncio.gather(*(reply.aread() for reply in (*alone, *grouped)))
         for number, size in enumerate([1, 20_000, 200_000, 1]):
             await api.post(CM, {'metadata': {'name': f'n{number}'}, 'data': {'a': 'x' * size}})
         await asyncio.gather(*(api.delete(f'{CM}/n{number}') for number in range(4)))
         await world.server.cache.fresh()
         await until(lambda: sum(world.server.metrics.watch_events.values()) == 8 * 3 * len(forms))
         world.server.cache.end_watches()
-        expected = [await reply.aread() for reply in alone]
-        assert [await reply.aread() for reply in grouped] == expected * 2
+        bodies = await reading
+        expected = bodies[: len(forms)]
+        assert bodies == expected * 3
         assert ([body.count(b'DELETED') for body in expected], grouped[0].http_version) == ([4] * 4, version)
 
 

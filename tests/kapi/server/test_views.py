@@ -153,18 +153,25 @@ async def test_a_status_write_takes_metadata_except_the_fields_that_the_kind_kee
     assert kept['metadata']['annotations'] == {'c': 'd'}
 
 
-async def test_a_watcher_that_never_reads_is_disconnected_and_the_others_go_on(world, api, monkeypatch):
+@pytest.mark.parametrize(('small_group', 'size'), [(16, 500_000), (0, 120_000)], ids=['alone', 'in rounds'])
+async def test_a_watcher_that_never_reads_is_disconnected_and_the_others_go_on(
+    world, api, monkeypatch, small_group, size
+):
+    monkeypatch.setattr(watchers, 'SMALL_GROUP', small_group)
     monkeypatch.setattr(watchers, 'WATCH_BUFFER_EVENTS_MAX', 10)
     base = '/api/v1/namespaces/default/configmaps'
-    writes = 60
+    writes, hub = 30_000_000 // size, world.server.cache.resource('/registry/configmaps/').hub
     await api.post(base, {'metadata': {'name': 'big'}})
     async with api.session.get(f'{api.base}{base}?watch=true') as deaf, api.watch(f'{base}?watch=true') as next_event:
         assert deaf.status == 200
         assert (await next_event())['type'] == 'ADDED'
         for i in range(writes):
-            await api.put(f'{base}/big', {'metadata': {'name': 'big'}, 'data': {'n': str(i), 'pad': 'x' * 500_000}})
+            is_cut = len(hub) == 1
+            await api.put(f'{base}/big', {'metadata': {'name': 'big'}, 'data': {'n': str(i), 'pad': 'x' * size}})
             assert (await next_event())['object']['data']['n'] == str(i)
-        assert len(world.server.cache.resource('/registry/configmaps/').hub) == 1, 'only the reader is left'
+            if is_cut:
+                break
+        assert len(hub) == 1, 'only the reader is left'
         with pytest.raises(aiohttp.ClientError):
             await deaf.read()
 

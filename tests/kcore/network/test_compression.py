@@ -50,6 +50,11 @@ def test_blocks_are_decoded_or_refused_as_hpack_does_it(seed):
                 break
 
 
+@pytest.mark.parametrize('block', [b'\x80', b'\xbe', b'\x82\x20', b'\x3f\xe2\x1f', b'\x04', b'\x04\x02/', b'\xff' * 20])
+def test_a_wrong_index_a_wrong_table_size_and_a_block_that_is_cut_off_are_refused(block):
+    assert outcome(Decoder(HEAD_BYTES_MAX).decode, block) is outcome(hpack.Decoder().decode, block) is None
+
+
 def test_whole_and_damaged_strings_are_unpacked_as_hpack_does_it():
     rng = random.Random(1)
     packed = [PACK(text(rng)[:20]) for _ in range(500)]
@@ -69,4 +74,10 @@ def test_the_size_limit_counts_the_fields_that_come_from_the_table():
     assert decoder.decode(encoder.encode([field] * 2)) == (field, field)
     with pytest.raises(Violation) as refused:
         decoder.decode(encoder.encode([field, field, (b'b', b'')]))
+    assert refused.value.code is Code.ENHANCE_YOUR_CALM
+
+
+def test_decoding_stops_when_the_number_of_fields_alone_passes_the_limit():
+    with pytest.raises(Violation) as refused:
+        Decoder(HEAD_BYTES_MAX).decode(b'\x40\0\0' * (HEAD_BYTES_MAX // 32 + 1) + b'\x80')
     assert refused.value.code is Code.ENHANCE_YOUR_CALM
