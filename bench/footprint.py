@@ -20,7 +20,12 @@ from kctl.local import clusters
 from kctl.local.layout import Layout
 from scripts.lab.localcluster import OFFLINE
 
-SHAPES = {'3 stores, 2 nodes': ('--stores=3', '--nodes=2'), '1 store, 1 node': ('--stores=1', '--nodes=1')}
+SHAPES = {
+    '3 stores, 2 nodes': ('--stores=3', '--nodes=2'),
+    '3 stores, 2 nodes, single process': ('--stores=3', '--nodes=2', '--single-process'),
+    '1 store, 1 node, single process': ('--stores=1', '--nodes=1', '--single-process'),
+    '1 store, 1 node': ('--stores=1', '--nodes=1'),
+}
 SETTLE_S = 5.0
 IDLE_S = 10.0
 """The period of node heartbeats and of most other periodic work."""

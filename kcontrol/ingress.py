@@ -21,6 +21,7 @@ from kcontrol.config import ControlConfig
 from kcore.backoff import Backoff
 from kcore.contracts.ingress import GATEWAYS, INGRESSES
 from kcore.env import Env, Process
+from kcore.log import DESCRIPTOR
 from kcore.meta.objects import Obj
 from kcore.tasks import first, start_restarting
 
@@ -35,7 +36,6 @@ PING_S, SILENT_S = 5.0, 30.0
 
 The kernel would keep giving a hung proxy a share of the connections.
 """
-STDERR = 2
 PACKAGES = Path(__file__).resolve().parent.parent
 """The child's working directory, so that it runs the same installation."""
 
@@ -95,7 +95,8 @@ class Proxies:
         ]  # fmt: skip
         ours, theirs = socket.socketpair()
         with ours, theirs:
-            child = await self._env.processes.spawn(command, cwd=PACKAGES, stdin=theirs.fileno(), stderr=STDERR)
+            spawn = self._env.processes.spawn
+            child = await spawn(command, cwd=PACKAGES, stdin=theirs.fileno(), stderr=DESCRIPTOR.get())
             try:
                 await first(child.wait(), _kill_when_silent(child, ours))
                 return await child.wait()

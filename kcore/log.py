@@ -11,11 +11,14 @@ from __future__ import annotations
 import contextlib
 import logging
 import sys
+from contextvars import ContextVar
 from typing import Literal
 
 import structlog
 
 Level = Literal['debug', 'info', 'warning', 'error']
+DESCRIPTOR = ContextVar('DESCRIPTOR', default=2)
+"""The descriptor of the running component's log. It is standard error, unless several components share the process."""
 
 
 class _StandardError:

@@ -126,8 +126,13 @@ async def until_signalled(main: Coroutine[Any, Any, object]) -> int:
     task = loop.create_task(main, name='main')
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, task.cancel)
+    return await exit_code(task)
+
+
+async def exit_code(main: Awaitable[object]) -> int:
+    """Await a component, log what it died of, and return the exit code of `until_signalled`."""
     try:
-        await task
+        await main
     except asyncio.CancelledError:
         return 0
     except BaseException as e:  # the last net of a process: say it, then exit

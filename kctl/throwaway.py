@@ -28,7 +28,7 @@ from kcore.contracts.capabilities import NO_IMAGES
 from kcore.env import Env
 from kcore.features.choice import Wish
 from kcore.tasks import causes
-from kctl.local import cluster, clusters, environment, launch, lock, release, status, up
+from kctl.local import cluster, clusters, environment, launch, lock, release, status
 from kctl.local.layout import TEST_PORT_BASE, ClusterError, Layout
 from kctl.local.pods import kill_pods
 from kctl.local.processes import survivors
@@ -176,7 +176,7 @@ def _processes(
         lock.exclusive(layout, env) as held,
         launched(layout, env, held, progress.say, owner=owner, movable=True) as (placed, reports),
     ):
-        asyncio.run(up.up(placed, reports, env, progress))
+        launch.wait_until_up(placed, reports, env, progress)
     if 'registry' in placed.image_sources:
         for table in asyncio.run(status.capabilities(placed, env)):
             if NO_IMAGES in table:

@@ -215,7 +215,7 @@ class RealDisk:
             _sync_directory(path.parent)
 
     def replace(self, path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> None:
-        draft = path.with_name(f'.{path.name}.{os.getpid()}.tmp')
+        draft = path.with_name(f'.{path.name}.{threading.get_native_id()}.tmp')
         fd = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
         try:
             view = memoryview(data)

@@ -117,14 +117,24 @@ def shape(
         wanted = replace(wanted, stores=0, storage=normalized(storage))
     if machines is not None:
         wanted = replace(wanted, nodes=machines, apis=min(machines, APIS_MAX), shared_api_port=False, managers=machines)
+        wanted = replace(wanted, single_process=False)
     else:
-        apis = api_processes or (base.apis if base.shared_api_port else 1)
-        nodes = base.nodes if nodes is None else nodes
-        wanted = replace(wanted, nodes=nodes, apis=apis, shared_api_port=apis > 1, managers=2)
+        wanted = _on_one_machine(wanted, nodes, api_processes)
     network.check(wanted)
     _check_registry(wanted, before)
     network.require_published_ports(wanted, holder_of, but=base.published)  # before `restart` stops anything
     return wanted
+
+
+def _on_one_machine(layout: Layout, nodes: int | None, api_processes: int | None) -> Layout:
+    apis = api_processes or (layout.apis if layout.shared_api_port else 1)
+    if layout.single_process and apis > 1:
+        raise ClusterError(
+            f'{apis} API processes do not fit into one; add either --api-processes 1 or --no-single-process.'
+        )
+    managers = 1 if layout.single_process else 2  # a standby would end together with its leader
+    nodes = layout.nodes if nodes is None else nodes
+    return replace(layout, nodes=nodes, apis=apis, shared_api_port=apis > 1, managers=managers)
 
 
 def _check_numbers(**given: int | None) -> None:

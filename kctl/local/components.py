@@ -9,10 +9,13 @@ import importlib
 import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from kcore import imports, process
-from kcore.config import Config
 from kctl.local.layout import Layout, Role
+
+if TYPE_CHECKING:
+    from kcore.config import Config
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,8 @@ START_STAGES: tuple[tuple[Role, ...], ...] = (
 """The roles of a stage are imported together, and their forks inherit no later stage."""
 STOP_ORDER: tuple[Role, ...] = ('registry', 'manager', 'simulator', 'node', 'coordinator', 'api', 'store')
 """The order in which roles stop: clients before the servers that they act on."""
+SHARED_PROCESS = 'components'
+"""The name of the process that runs all components of a cluster with `--single-process`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,16 +14,18 @@ import importlib
 import os
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 import orjson
 
 from kcore import goyaml
-from kcore.config import Config
 from kcore.env import Env
 from kctl.local.components import ENTRIES, Component
 from kctl.local.layout import CONFIG_FILE, PRIVATE, ClusterError, Role
+
+if TYPE_CHECKING:
+    from kcore.config import Config
 
 SECTIONS: tuple[Role, ...] = ('store', 'api', 'manager', 'node')
 COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'recover', 'trust', 'user-ids'})

@@ -6,12 +6,15 @@ error), the cluster stops. `up --with-parent` also ties it permanently to anothe
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import importlib
 import os
 import select
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local import claims, clusters, places
 from kctl.local.cluster import prepare
@@ -20,6 +23,8 @@ from kctl.local.components import Component
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
 from kctl.local.processes import call_oneself, redirect
+from kctl.local.progress import Progress
+from kctl.local.single_supervisor import SingleSupervisor
 from kctl.local.supervisor import Supervisor
 from kctl.local.upkeep import LocalUpkeep, Report
 from knode.node.linux.host import close_all_but
@@ -48,7 +53,8 @@ def _supervise(
     with claims.held(layout, env) as claim, clusters.post(layout, name, env):
         claimed()
         upkeep = LocalUpkeep(layout, env, report, machine)
-        Supervisor(layout, list(components), env, report, upkeep, ties=dict(ties or {}), kept=(claim,)).run()
+        kind = SingleSupervisor if layout.single_process else Supervisor
+        kind(layout, list(components), env, report, upkeep, ties=dict(ties or {}), kept=(claim,)).run()
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +93,9 @@ def launched(
 
     Yields the layout with the ports that were free, and a descriptor with a report a line.
     """
+    if not layout.single_process:  # the components need most of it too; a single child would copy those pages
+        with imports.quickly():
+            importlib.import_module('kctl.local.up')
     reports, feed = os.pipe2(os.O_CLOEXEC)
     held, leash = os.pipe2(os.O_CLOEXEC)
     with claims.turn():
@@ -107,6 +116,14 @@ def launched(
         os.waitpid(pid, 0)
         raise
     os.close(leash)
+
+
+def wait_until_up(layout: Layout, reports: int, env: Env, progress: Progress) -> None:
+    """Wait for the cluster inside the block of `launched`. Raises ClusterError."""
+    with imports.quickly():
+        from kctl.local.up import up  # noqa: PLC0415 — see `launched`
+
+    asyncio.run(up(layout, reports, env, progress))
 
 
 def _run_in_background(layout: Layout, components: Sequence[Component], env: Env, inherited: Inherited) -> None:

@@ -130,6 +130,8 @@ class Layout:
     """The port of the cluster's own registry; 0 for the one in PORTS."""
     node_names: tuple[str, ...] = ()
     """The names of the first Nodes, where they are not node-1, node-2 and so on."""
+    single_process: bool = False
+    """Whether all components share one process."""
 
     has_peers: ClassVar[bool] = False
     """Whether the cluster may have other machines. They share its roster, its ports and its keys."""

@@ -12,13 +12,16 @@ LAST_LINE_BYTES_MAX, ERROR_CHARS_MAX = 65_536, 1000
 """How much of the end of a dead component's log is read, and how much is reported."""
 LOG_BYTES_MAX = 10 * 1024 * 1024
 """A component's log is rotated to `<name>.log.1` at this size; one old file is kept."""
+STDOUT, STDERR = 1, 2
 
 
 class LogFile:
     """Standard error of a child: a file that is rotated by size, in place, under the same descriptor."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, descriptor: int | None) -> None:
+        """descriptor: the one that is to lead to the file; None for a new one. STDERR takes STDOUT along."""
         self._path = path
+        self._descriptor = os.dup(STDERR) if descriptor is None else descriptor
         self._left = 0
         self._reopen()
 
@@ -27,14 +30,15 @@ class LogFile:
             os.replace(self._path, self._path.with_suffix('.log.1'))
         fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         self._left = LOG_BYTES_MAX - os.fstat(fd).st_size
-        os.dup2(fd, 1)
-        os.dup2(fd, 2)
+        os.dup2(fd, self._descriptor, inheritable=self._descriptor == STDERR)
+        if self._descriptor == STDERR:
+            os.dup2(fd, STDOUT)
         os.close(fd)
 
     def write(self, text: str) -> int:
         # A full disk costs log lines, never the component that wanted to write one.
         with contextlib.suppress(OSError):
-            self._left -= os.write(2, text.encode(errors='replace'))
+            self._left -= os.write(self._descriptor, text.encode(errors='replace'))
             if self._left <= 0:
                 self._reopen()
         return len(text)
@@ -46,7 +50,7 @@ class LogFile:
         return False
 
     def fileno(self) -> int:
-        return 2
+        return self._descriptor
 
 
 def last_error(log: Path) -> str:

@@ -18,10 +18,10 @@ from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.times import human_duration
-from kctl.local import clusters, release
+from kctl.local import clusters, hints, release
 from kctl.local.backups.journal import Journal
 from kctl.local.capabilities import tables
-from kctl.local.components import Component, everyone, name_of
+from kctl.local.components import SHARED_PROCESS, Component, everyone, name_of
 from kctl.local.credentials import RENEW_BEFORE_DAYS
 from kctl.local.layout import ClusterError, Layout, join
 from kctl.local.plan import Plan
@@ -97,6 +97,8 @@ async def show(layout: Layout, env: Env) -> None:
         roles[name_of('simulator', n)] = [f'{node_name(numbers[0])} to {node_name(numbers[-1])}']
     rows = [(*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in everyone(layout)]
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
+    if layout.single_process:
+        print('The components share one process, and RSS is that of them all.')
     show_damage(layout, env)
     show_release(layout, env)
     await show_etcd(layout, env)
@@ -153,6 +155,8 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
     target: str | None = who
     if who.startswith('store-') and layout.storage:
         raise ClusterError('this cluster uses an external store; manage its members with its own tools.')
+    if layout.single_process:
+        return _kill_shared(layout, who, number, env)
     if who == 'store-leader':
         target = await store_leader(layout, env)
     elif who in LEASE_OF:
@@ -165,3 +169,16 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
         raise ClusterError(f'{target} does not run; there are {names}, store-leader, {", ".join(LEASE_OF)}.')
     process.send_signal(number)
     return f'{target} (process {process.pid}) got {number.name}'
+
+
+def _kill_shared(layout: Layout, who: str, number: signal.Signals, env: Env) -> str:
+    if who != SHARED_PROCESS:
+        raise ClusterError(
+            f'this cluster runs in a single process, so {who} cannot get a signal alone; '
+            f'`{hints.cluster(layout, f"kill {SHARED_PROCESS}")}` signals that process.'
+        )
+    process = next(filter(None, (running(layout, c.name, env) for c in everyone(layout))), None)
+    if process is None:
+        raise ClusterError('the components do not run.')
+    process.send_signal(number)
+    return f'the components (process {process.pid}) got {number.name}'

@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 
 from kcore.backoff import Backoff
 from kcore.env import Env
@@ -80,9 +81,9 @@ class Supervisor:
     def run(self) -> None:
         """Start all, keep them running, and return once a stop signal has been obeyed."""
         with self._signals() as wakeup:
-            self._selector.register(wakeup, selectors.EVENT_READ)
+            self._selector.register(wakeup, selectors.EVENT_READ, partial(_drain, wakeup))
             for tie in self.ties:
-                self._selector.register(tie, selectors.EVENT_READ, tie)
+                self._selector.register(tie, selectors.EVENT_READ, partial(self._untie, tie))
             watch_removals(str(self.layout.data))
             self._start_all()
             while not self._stopping:
@@ -91,6 +92,10 @@ class Supervisor:
                 self._restart_due()
                 self._end_for(self.upkeep.look())
             self._stop_all()
+
+    def _untie(self, tie: int) -> None:
+        self._selector.unregister(tie)
+        self._end_for(self.ties[tie]())
 
     def _end_for(self, reason: str) -> None:
         if reason:
@@ -101,11 +106,14 @@ class Supervisor:
         """Start the components stage by stage. Each stage is imported while the one before starts."""
         for roles in START_STAGES:
             stage = [c for c in self.components if c.role in roles]
-            self._warm.load(shared(stage))
+            self._prepare(stage)
             if stage and 'manager' in roles:
                 self._await_ready('api', 'node')
             for component in () if self._stopping else stage:
                 self._add(component)
+
+    def _prepare(self, stage: list[Component]) -> None:
+        self._warm.load(shared(stage))
 
     def _await_ready(self, *roles: Role) -> None:
         awaited = [c for c in self._children.values() if c.component.role in roles]
@@ -152,14 +160,7 @@ class Supervisor:
     def _wait(self, timeout: float | None) -> None:
         """Wait for a signal, a child's readiness, or `timeout` seconds."""
         for key, _ in self._selector.select(timeout):
-            if isinstance(key.data, Child):
-                self._hear(key.data)
-            elif key.data is not None:
-                self._selector.unregister(key.fd)
-                self._end_for(self.ties[key.fd]())
-            else:
-                with contextlib.suppress(BlockingIOError):
-                    os.read(key.fd, 512)
+            key.data()
         self._reap()
 
     def _hear(self, child: Child) -> None:
@@ -183,24 +184,32 @@ class Supervisor:
     def _start(self, child: Child) -> None:
         self._runs.starting(child.component)
         child.readiness, ready = os.pipe2(os.O_CLOEXEC)
+        pid = self._launch(child.component, ready)
+        os.close(ready)
+        self._selector.register(child.readiness, selectors.EVENT_READ, partial(self._hear, child))
+        child.pid, child.started, child.restart_at = pid, self.env.clock.monotonic(), None
+        self._remember(child)
+        self.report('started', child.component.name, str(pid))
+
+    def _launch(self, component: Component, ready: int) -> int:
+        """Start a component, and return the id of its process."""
+        return self._fork(component.name, partial(become, component, self._warm, self.layout, ready, self.kept))
+
+    def _fork(self, name: str, main: Callable[[], int]) -> int:
         parent = os.getpid()
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # in the child, our handler would swallow them
         pid = os.fork()
         if pid == 0:
             try:
                 die_with_parent(parent)
-                call_oneself(child.component.name, self.layout.data)
-                os._exit(become(child.component, self._warm, self.layout, ready, self.kept))
+                call_oneself(name, self.layout.data)
+                os._exit(main())
             except Exception:
                 traceback.print_exc()
             finally:  # the child must not unwind into the supervisor's clean-up
                 os._exit(1)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
-        os.close(ready)
-        self._selector.register(child.readiness, selectors.EVENT_READ, child)
-        child.pid, child.started, child.restart_at = pid, self.env.clock.monotonic(), None
-        self._remember(child)
-        self.report('started', child.component.name, str(pid))
+        return pid
 
     def _remember(self, child: Child) -> None:
         """Write the child's pid file, so that another `kctl` can tell it from a later process with the same number."""
@@ -217,10 +226,16 @@ class Supervisor:
                 return
             if pid == 0:
                 return
-            for child in self._children.values():
-                if child.pid == pid:
-                    self._runs.ended(child.component, code := os.waitstatus_to_exitcode(status))
-                    self._ended(child, code)
+            self._reaped(pid, os.waitstatus_to_exitcode(status))
+
+    def _reaped(self, pid: int, code: int) -> None:
+        for child in self._children.values():
+            if child.pid == pid:
+                self._exited(child, code)
+
+    def _exited(self, child: Child, code: int) -> None:
+        self._runs.ended(child.component, code)
+        self._ended(child, code)
 
     def _ended(self, child: Child, code: int) -> None:
         now = self.env.clock.monotonic()
@@ -234,9 +249,13 @@ class Supervisor:
             child.backoff.reset()
         delay = child.backoff.next()
         child.restart_at = now + delay
-        error = last_error(self.layout.log(child.component.name)) if code > 0 else 'it was asked to stop'
+        error = last_error(self._log_of(child)) if code > 0 else 'it was asked to stop'
         why = f'signal {-code}' if code < 0 else error or f'exit code {code}'
         self.report('died', child.component.name, f'{why} (starts again in {delay:.1f} s)')
+
+    def _log_of(self, child: Child) -> Path:
+        """The log whose last line says why the child has ended."""
+        return self.layout.log(child.component.name)
 
     def _restart_due(self) -> None:
         now = self.env.clock.monotonic()
@@ -288,3 +307,8 @@ class Supervisor:
             if child.pid:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(child.pid, number)
+
+
+def _drain(pipe: int) -> None:
+    with contextlib.suppress(BlockingIOError):
+        os.read(pipe, 512)

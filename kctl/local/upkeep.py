@@ -15,6 +15,7 @@ from kctl.local.components import Component
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
 from kctl.local.plan import Plan
+from kctl.local.processes import in_a_fork
 
 Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
@@ -69,7 +70,9 @@ class LocalUpkeep(Upkeep):
     def _is_fresh(self) -> bool:
         """Whether no certificate needs renewal. They are first read when the store and the agents have been forked."""
         try:
-            self._fresh = self._fresh or Plan(self._layout, self._env).fresh()
+            if self._fresh is None:  # with a single child, nothing else makes this process keep `cryptography`
+                read = Plan(self._layout, self._env).fresh
+                self._fresh = in_a_fork(read) if self._layout.single_process else read()
         except (ClusterError, FileNotFoundError, ValueError):
             return False
         return self._fresh[0] <= self._env.clock.wall() < self._fresh[1]

@@ -12,14 +12,17 @@ import importlib
 import io
 from collections import Counter
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kcore import imports, process
-from kcore.config import Config
 from kctl.local.components import ENTRIES, Component
 from kctl.local.layout import PRIVATE
 
-LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.metrics')
-"""Libraries that several roles use, but that the first one does not import."""
+if TYPE_CHECKING:
+    from kcore.config import Config
+
+LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.config', 'kcore.metrics')
+"""Libraries that several roles use, also if no role is imported before the first fork."""
 PRIVATE_NODES = ('knode.runtime.node_root', 'knode.pods.csi.volumes')
 """The modules that each private node would otherwise import for itself."""
 
@@ -51,6 +54,10 @@ class Warm:
             with contextlib.suppress(SystemExit), contextlib.redirect_stderr(io.StringIO()):
                 self._entries[component] = self.entry(component)
         gc.freeze()  # keeps the collector from copying what all children share
+
+    def settings(self) -> list[Config]:
+        """The settings of the loaded components, without those that have a mistake."""
+        return [config for _, config in self._entries.values()]
 
     def entry(self, component: Component) -> tuple[process.Run[Config], Config]:
         """The component's main function and settings. Raises SystemExit."""

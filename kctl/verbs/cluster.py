@@ -27,6 +27,7 @@ from kctl.verbs.lib.clusters import (
     NOT_EMPTY,
     PLAIN_DATA_DIR,
     SHOWN_DATA_DIR,
+    SINGLE_PROCESS,
     Verbs,
     configurable,
     from_options,
@@ -60,6 +61,7 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
     click.option('--nodes', type=int, help='Node agents (2).'),
     click.option('--simulated-nodes', type=int, help='Nodes whose pods have no processes; thousands fit (0).'),
     click.option('--api-processes', type=int, help='API servers that share the port, to use several cores (1).'),
+    SINGLE_PROCESS,
     click.option(
         '--without', metavar='PARTS', help="Leave out controllers, scheduler or both, to run others; '' runs all."
     ),
@@ -160,8 +162,6 @@ def _start(
     with imports.quickly():
         from kcore import linux  # noqa: PLC0415
         from kctl.local import cluster, clusters, down, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
-        from kctl.local import up as starting  # noqa: PLC0415
-        from kctl.local.example import run_example  # noqa: PLC0415
         from kctl.local.progress import Progress  # noqa: PLC0415
 
     env = Env.real()
@@ -188,7 +188,7 @@ def _start(
             movable = new and wishes['port_base'] is None
             launched = origin.launched if origin else launch.launched
             with launched(layout, env, held, progress.say, owner=owner, movable=movable) as (layout, reports):
-                asyncio.run(starting.up(layout, reports, env, progress))
+                launch.wait_until_up(layout, reports, env, progress)
             if new and layout.nodes and wishes['pod_network'] is None:
                 progress.say(hints.FOR_CHARTS)
         elif with_parent or user_ids or layout != Layout.load(layout.data, env):
@@ -197,6 +197,8 @@ def _start(
         else:
             release.require_served(layout, wish, env)
     if example:
+        from kctl.local.example import run_example  # noqa: PLC0415
+
         try:
             asyncio.run(run_example(example, layout, env, progress))
         except ClusterError as e:
@@ -290,7 +292,10 @@ def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
 @click.option('--signal', 'name', default='KILL', show_default=True, help='KILL, TERM, STOP, CONT …')
 @one_line_errors
 def kill(who: str, data_dir: Path, name: str) -> None:
-    """Send a signal to a component: store-2, node-1 …, or to store-leader, manager-leader, scheduler-leader."""
+    """Send a signal to a component: store-2, node-1 …, or to store-leader, manager-leader, scheduler-leader.
+
+    With --single-process, the name is `components`.
+    """
     print(operations_in(data_dir).kill(who, name))
 
 

@@ -15,7 +15,7 @@ from kctl.local.images import image_options, registry_options
 from kctl.local.layout import ClusterError
 from kctl.local.network import network_options
 from kctl.local.release import release_options, take_wish
-from kctl.verbs.lib.clusters import COMPONENT_PODS, DEVICES, from_options
+from kctl.verbs.lib.clusters import COMPONENT_PODS, DEVICES, SINGLE_PROCESS, from_options
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -30,6 +30,7 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
     show_default=True, help='Simulated pods become ready without an image or a process.',
 )  # fmt: skip
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
+@SINGLE_PROCESS
 @from_options
 @release_options
 @network_options

@@ -66,6 +66,13 @@ async def take(env: Env, data_dir: Path) -> None:
         log.warning('systemd delegates no control group', err=str(e) or 'no answer')
 
 
+async def share(env: Env, data_dir: Path) -> None:
+    """`take` one group for all agents of this process. Otherwise each would move the process out of the other's."""
+    await take(env, data_dir)
+    if applies() and (own := group_of()).name == LEAF:
+        os.environ[UNIT_VARIABLE] = str(own.parent)
+
+
 def _move_all(source: Path, target: Path) -> None:
     """Move a group's processes, and those that they fork meanwhile. Raises OSError."""
     tried: set[bytes] = set()

@@ -18,6 +18,7 @@ import orjson
 import structlog
 
 from kcore.env import Env, Process
+from kcore.log import DESCRIPTOR
 from kcore.tasks import start_detached
 from knode.node.errors import ShimError, ShimGone
 from knode.runtime.shim.state import State
@@ -122,7 +123,7 @@ class Zygote:
             with theirs:
                 self._process = await self._env.processes.spawn(
                     [sys.executable, '-I', flags, str(SHIM_MAIN), *([self.ids] if self.ids else []), *arguments],
-                    stdin=theirs.fileno(), stderr=2, env={'PATH': os.environ.get('PATH', os.defpath)},
+                    stdin=theirs.fileno(), stderr=DESCRIPTOR.get(), env={'PATH': os.environ.get('PATH', os.defpath)},
                     new_session=True, pass_fds=kept,
                 )  # fmt: skip
         except BaseException:

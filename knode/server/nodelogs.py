@@ -16,12 +16,12 @@ from urllib.parse import quote
 from aiohttp import web
 
 from kcore.env import Env
+from kcore.log import DESCRIPTOR
 from kcore.meta.times import parse_time
 from knode.logs.live.ends import end_of
 from knode.node.errors import BadRequestError, NotFoundError
 from knode.pods.workers import Workers
 
-STDERR = Path('/proc/self/fd/2')
 AGENT = 'kubelet.log'
 QUERY_BYTES_MAX = 16 << 20
 """A query searches this much of the end of a file."""
@@ -33,7 +33,7 @@ _TIME = re.compile(rb'(?:^|"ts": ")(\d{4}-\d\d-\d\dT[\d:.]+Z)')
 
 class NodeLogs:
     def __init__(self, env: Env, workers: Workers) -> None:
-        self._env, self._workers = env, workers
+        self._env, self._workers, self._log = env, workers, DESCRIPTOR.get()
 
     def add_routes(self, router: web.UrlDispatcher) -> None:
         router.add_get('/logs', self._get)
@@ -41,7 +41,8 @@ class NodeLogs:
 
     def _files(self) -> dict[str, Path]:
         """Every file that is served, by its name. A request's path never reaches the file system."""
-        files = {AGENT: STDERR.resolve()} if STDERR.resolve().is_file() else {}
+        own = Path(f'/proc/self/fd/{self._log}').resolve()
+        files = {AGENT: own} if own.is_file() else {}
         for state in self._workers.states():
             pod = f'{state.key.replace("/", "_")}_{state.uid}'
             for record in (r for attempts in state.records().values() for r in attempts):

@@ -81,6 +81,7 @@ def test_a_failed_import_restores_all_that_was_patched():
 
 UNUSED = {
     'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography kapi',
+    'kctl.local.launch, kctl.local.configfile': 'aiohttp pydantic cryptography',
     'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'cryptography kapi kcontrol kstore knode.pods',
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
     'kstore.__main__': 'rich',

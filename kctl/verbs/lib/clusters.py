@@ -46,6 +46,11 @@ COMPONENT_PODS = click.option(
     default=None,
     help='Show the components as mirror pods in kube-system, with their logs. A new cluster does not.',
 )
+SINGLE_PROCESS = click.option(
+    '--single-process/--no-single-process',
+    default=None,
+    help='Run all components in one process, which takes less memory and only one core. A new cluster does not.',
+)
 
 
 def _devices(_: click.Context, _option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:

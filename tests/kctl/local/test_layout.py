@@ -297,11 +297,21 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         | {'published': ('8080:80',), 'mounts': ('/a:/b',), 'component_pods': True},
         {'devices': ('gpu=2',)},
         {'registry': True, 'registry_port': 5001, 'node_names': ('kind-control-plane',)},
+        {'single_process': True},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
         assert read.items() >= written.items()
     assert read == written | {'data': tmp_path}
+
+
+def test_a_single_process_has_one_manager_and_one_api_server_until_the_option_changes(tmp_path: Path) -> None:
+    start(tmp_path, single_process=True).save(ENV)
+    assert (start(tmp_path).single_process, start(tmp_path).managers) == (True, 1)
+    with pytest.raises(ClusterError, match='2 API processes do not fit into one'):
+        start(tmp_path, api_processes=2)
+    assert start(tmp_path, single_process=False, api_processes=2).managers == 2
+    assert not start(tmp_path, machines=3).single_process
 
 
 def test_a_registry_and_its_port_are_kept_until_the_options_change(tmp_path: Path) -> None:

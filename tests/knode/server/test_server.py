@@ -8,6 +8,7 @@ import aiohttp
 import pytest
 
 from kcore.features.gates import DEFAULT
+from kcore.log import DESCRIPTOR
 from knode.node.config import NodeConfig
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.probe_metrics import ProbeMetrics
@@ -45,9 +46,12 @@ async def doors(env, make_pod, make_record, make_state, tmp_path):
         SimpleNamespace(metrics=KubeletMetrics(), probe_metrics=ProbeMetrics(), gates=DEFAULT),
     )  # fmt: skip
     server = NodeServer(config, env, workers, stats, Access(config, env, SimpleNamespace()))  # type: ignore[arg-type]
-    await server.start()
-    yield [f'http://127.0.0.1:{port}' for port in (server.port, health, reading)]
-    await server.close()
+    with (tmp_path / 'stderr').open('w') as log:
+        before = DESCRIPTOR.set(log.fileno())
+        await server.start()
+        DESCRIPTOR.reset(before)
+        yield [f'http://127.0.0.1:{port}' for port in (server.port, health, reading)]
+        await server.close()
 
 
 async def test_each_listener_serves_only_its_own_routes(doors):
@@ -146,8 +150,7 @@ AGENT_LOG = [f'{{"event": "e{n}", "ts": "2026-01-01T00:00:0{n}.5Z"}}\n' for n in
         ('/pods/..%2Fc.log', 404, '404 page not found\n'),
     ],
 )
-async def test_the_logs_of_the_node_are_listed_and_queried(doors, tmp_path, monkeypatch, *, path, code, text):
+async def test_the_logs_of_the_node_are_listed_and_queried(doors, tmp_path, *, path, code, text):
     (tmp_path / 'stderr').write_text(''.join(AGENT_LOG))
-    monkeypatch.setattr('knode.server.nodelogs.STDERR', tmp_path / 'stderr')
     async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/logs{path}') as answer:
         assert (answer.status, await answer.text()) == (code, text)
