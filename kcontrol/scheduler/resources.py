@@ -51,7 +51,7 @@ def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
                 for c in containers
             ]
     if not given:
-        return _shared_demand(orjson.dumps(relevant))
+        return _shared_demand(orjson.dumps(relevant).decode())  # orjson's bytes take at least 4 KiB
     infeasible = _is_infeasible(pod)
     if has := given.get(WHOLE_POD):
         asked = in_integers(spec['resources']['requests'])
@@ -65,7 +65,7 @@ def _counted(asked: Amounts, has: Amounts, infeasible: bool) -> Amounts:
 
 
 @lru_cache(DEMANDS_MAX)
-def _shared_demand(encoded: bytes) -> Demand:
+def _shared_demand(encoded: str) -> Demand:
     return _demand(orjson.loads(encoded), infeasible=False)
 
 

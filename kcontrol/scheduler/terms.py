@@ -180,17 +180,23 @@ def pod_selector(selector: Obj | None, namespaces: Iterable[str], namespace_sele
 
     None matches nothing and an empty one everything, for `selector` and `namespace_selector`.
     """
-    return _pod_selector(orjson.dumps((selector, namespace_selector)), frozenset(namespaces))
-
-
-@lru_cache(SELECTORS_MAX)
-def _pod_selector(encoded: bytes, namespaces: frozenset[str]) -> PodSelector:
-    selector, namespace_selector = orjson.loads(encoded)
     parsed = _parsed(selector)
     needs = [(r.key, min(r.values)) for r in parsed.requirements if r.op in ('=', 'in') and len(r.values) == 1]
     others = parsed if parsed.nothing or len(needs) < len(parsed.requirements) else None
     by_label = None if namespace_selector is None else _parsed(namespace_selector)
-    return PodSelector(frozenset(needs), others, namespaces, by_label)
+    return PodSelector(frozenset(needs), others, frozenset(namespaces), by_label)
+
+
+def _of_replica(selector: Obj | None, namespaces: Iterable[str], namespace_selector: Obj | None = None) -> PodSelector:
+    """`pod_selector` for a pod, which shares the result with its siblings."""
+    text = orjson.dumps((selector, namespace_selector)).decode()  # orjson's bytes take 4 KiB, however short they are
+    return _shared_selector(text, frozenset(namespaces))
+
+
+@lru_cache(SELECTORS_MAX)
+def _shared_selector(text: str, namespaces: frozenset[str]) -> PodSelector:
+    selector, namespace_selector = orjson.loads(text)
+    return pod_selector(selector, namespaces, namespace_selector)
 
 
 def _parsed(selector: Obj | None) -> selectors.LabelSelector:
@@ -267,7 +273,7 @@ def _selected(term: Obj, namespace: str, labels: Labels) -> PodSelector:
     if not spaces and by_label is None:
         spaces = (namespace,)
     chosen = _with_label_keys(term.get('labelSelector'), labels, term)
-    return pod_selector(chosen, spaces, by_label)
+    return _of_replica(chosen, spaces, by_label)
 
 
 def _with_label_keys(selector: Obj | None, labels: Labels, term: Obj) -> Obj | None:
@@ -302,7 +308,7 @@ def parse_spread(item: Obj, namespace: str, labels: Labels) -> Spread:
     return Spread(
         topology_key=item.get('topologyKey', ''),
         max_skew=int(item.get('maxSkew', 1)),
-        selector=pod_selector(chosen if chosen and any(chosen.values()) else None, (namespace,)),
+        selector=_of_replica(chosen if chosen and any(chosen.values()) else None, (namespace,)),
         hard=item.get('whenUnsatisfiable', 'DoNotSchedule') == 'DoNotSchedule',
         min_domains=int(item.get('minDomains') or 1),
         honor_affinity=item.get('nodeAffinityPolicy', 'Honor') == 'Honor',

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 import pytest
 
 from kcontrol.scheduler.tally import Question
-from kcontrol.scheduler.terms import pod_selector
+from kcontrol.scheduler.terms import parse_pod_terms, pod_selector
 
 ZONE = 'topology.kubernetes.io/zone'
 HOST = 'kubernetes.io/hostname'
@@ -187,3 +189,22 @@ def test_the_spread_counts_of_a_workload_are_dropped_with_its_last_pod(bench, no
     bench.core.pod_changed(last, None)
     assert tallies.matching(question) is not kept
     assert tallies.matching(question).per_node == {}
+
+
+def test_a_deleted_workload_leaves_no_memory_behind_and_a_pods_selector_little(bench):
+    def come_and_go(name: str) -> None:
+        rs = {'metadata': {'name': name, 'namespace': 'default'}, 'spec': {'selector': {'matchLabels': {'app': name}}}}
+        bench.core.workload_changed('ReplicaSet', None, rs)
+        bench.core.workload_changed('ReplicaSet', rs, None)
+
+    def bytes_kept_by(work) -> float:
+        tracemalloc.start()
+        try:
+            for n in range(200):
+                work(f'passing-{n}')
+            return tracemalloc.get_traced_memory()[0] / 200
+        finally:
+            tracemalloc.stop()
+
+    assert bytes_kept_by(come_and_go) < 300
+    assert bytes_kept_by(lambda name: parse_pod_terms({'podAffinity': {REQUIRED: [term(app=name)]}}, 'a', {})) < 2500
