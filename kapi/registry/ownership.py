@@ -35,7 +35,7 @@ class Ownership:
         self._catalog = catalog
         self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
         """The cached schema and ownable fields of built-in kinds, by apiVersion, kind and subresource."""
-        self._replicas: Memo[bytes, bytes] = Memo()
+        self._replicas: Memo[str, str] = Memo()
         """The FieldsV1 of recent new pods without a name, by their JSON. It saves a tenth of a replica's creation."""
 
     def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
@@ -60,13 +60,13 @@ class Ownership:
         is_replica = (
             old is None and kind.resource is PODS and 'name' not in metadata and 'managedFields' not in metadata
         )
-        key = orjson.dumps(new) if is_replica else None
+        key = orjson.dumps(new).decode() if is_replica else ''  # orjson's bytes keep a larger buffer
         if key and (owned := self._replicas.get(key)):
             metadata['managedFields'] = [entry_of(who, format_time(now), orjson.loads(owned))]
         elif entries := fields.record_update(old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint):
             metadata['managedFields'] = entries
             if key:
-                owned = orjson.dumps(entries[0]['fieldsV1'])
+                owned = orjson.dumps(entries[0]['fieldsV1']).decode()
                 self._replicas.keep(key, owned, value_bytes=len(owned))
         else:
             metadata.pop('managedFields', None)
