@@ -131,7 +131,7 @@ def main() -> int:
     if args.name == 'page':
         return write_page(args)
     runs = args.runs or (1 if args.smoke or not (peers or args.vs) else 3)
-    cases = frozenset((args.name, case) for case in args.case) if args.case else None
+    cases = frozenset(('*', case) for case in args.case) if args.case else None
     seconds = args.seconds or (0.3 if args.smoke else 2.0 if args.name == 'control-plane' else 4.0)
     settings = Settings(
         seconds, runs, args.smoke, peers, cases, against=args.against, kubernetes=args.vs == 'kubernetes',

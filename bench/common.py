@@ -54,7 +54,7 @@ class Settings:
     peers: tuple[Side, ...] = ()
     """The stores to compare with. Each is measured in turn with Kubeling, and the better one counts."""
     cases: frozenset[tuple[str, str]] | None = None
-    """The names of the benchmarks and cases to measure; None for all."""
+    """The names of the benchmarks and cases to measure, with `*` for any benchmark; None for all."""
     results: list[Result] = field(default_factory=list)
     """What was measured, in order."""
     ours: Side = field(default_factory=lambda: Side('kubeling', 'kubeling', kstore))
@@ -66,7 +66,7 @@ class Settings:
     """The folder of Kubernetes' programs; None for the PATH."""
 
     def wants(self, bench: str, case: str) -> bool:
-        return self.cases is None or (bench, case) in self.cases
+        return self.cases is None or not self.cases.isdisjoint({(bench, case), ('*', case)})
 
     @property
     def sides(self) -> tuple[Side, ...]:
