@@ -26,9 +26,8 @@ SHAPES = {
     '1 store, 1 node, single process': ('--stores=1', '--nodes=1', '--single-process'),
     '1 store, 1 node': ('--stores=1', '--nodes=1'),
 }
-SETTLE_S = 5.0
-IDLE_S = 10.0
-"""The period of node heartbeats and of most other periodic work."""
+SETTLE_S = IDLE_S = 15.0
+"""The period of the samples of usage. Heartbeats and most other periodic work have a shorter one."""
 
 
 def kctl(verb: str, *flags: str, group: str = 'cluster') -> float:

@@ -13,6 +13,7 @@ from yarl import URL
 from kapi.config import ApiConfig
 from kapi.errors import BadRequest, InternalError
 from kapi.usage.figures import Unreachable
+from kapi.usage.trends import PERIOD_S
 from kcore.contracts.private import machine_address
 from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
@@ -24,6 +25,8 @@ from kcore.network.tls import Identity
 KUBELET_PORT = 10250
 CONNECTIONS_MAX = 256
 """Concurrent streams to all node agents; further ones wait for a free connection."""
+IDLE_S = 2 * PERIOD_S
+"""An unused connection outlasts the pause between two samples of usage, so that these need no TLS handshake."""
 SUMMARY_BYTES_MAX = 16 * 1024 * 1024
 """A larger summary counts as no answer."""
 READ_BYTES_MAX = 256 << 10
@@ -41,7 +44,7 @@ class Kubelets:
         if config.kubelet_client_cert is not None and config.kubelet_client_key is not None:
             pair = config.kubelet_client_cert, config.kubelet_client_key
         self._identity = Identity(env, pair, (config.kubelet_ca or config.client_ca,))
-        self._pool = http.Pool(env, CONNECTIONS_MAX)
+        self._pool = http.Pool(env, CONNECTIONS_MAX, idle_s=IDLE_S)
         self._searches = http.Pool(env, 0)
         """A separate pool for log searches, so that tails cannot use up the other. Each agent limits their number."""
 

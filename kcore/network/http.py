@@ -107,8 +107,9 @@ async def connect(
 class Pool:
     """A session that opens with its first request, for owners that are built outside a running loop."""
 
-    def __init__(self, env: Env, connections: int) -> None:
-        self._open = partial(session, env, connections=connections)
+    def __init__(self, env: Env, connections: int, **options: Any) -> None:
+        """options: of `session`."""
+        self._open = partial(session, env, connections=connections, **options)
         self._session: aiohttp.ClientSession | None = None
 
     def request(self, method: str, url: str | URL, *, allow_redirects: bool = False, **options: Any) -> Request:
