@@ -12,16 +12,16 @@ LAST_LINE_BYTES_MAX, ERROR_CHARS_MAX = 65_536, 1000
 """How much of the end of a dead component's log is read, and how much is reported."""
 LOG_BYTES_MAX = 10 * 1024 * 1024
 """A component's log is rotated to `<name>.log.1` at this size; one old file is kept."""
-STDOUT, STDERR = 1, 2
+NEW, STDOUT, STDERR = -1, 1, 2
 
 
 class LogFile:
     """Standard error of a child: a file that is rotated by size, in place, under the same descriptor."""
 
-    def __init__(self, path: Path, descriptor: int | None) -> None:
-        """descriptor: the one that is to lead to the file; None for a new one. STDERR takes STDOUT along."""
+    def __init__(self, path: Path, descriptor: int) -> None:
+        """descriptor: the one that is to lead to the file, or NEW. STDERR takes STDOUT along."""
         self._path = path
-        self._descriptor = os.dup(STDERR) if descriptor is None else descriptor
+        self._descriptor = descriptor
         self._left = 0
         self._reopen()
 
@@ -30,6 +30,9 @@ class LogFile:
             os.replace(self._path, self._path.with_suffix('.log.1'))
         fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         self._left = LOG_BYTES_MAX - os.fstat(fd).st_size
+        if self._descriptor == NEW:
+            self._descriptor = fd
+            return
         os.dup2(fd, self._descriptor, inheritable=self._descriptor == STDERR)
         if self._descriptor == STDERR:
             os.dup2(fd, STDOUT)
@@ -55,7 +58,8 @@ class LogFile:
 
 def last_error(log: Path) -> str:
     """The `err` of the last line of a log, cut to what fits into a sentence; empty when there is none."""
-    with log.open('rb') as f:
+    lines: list[bytes] = []
+    with contextlib.suppress(FileNotFoundError), log.open('rb') as f:
         f.seek(max(0, f.seek(0, os.SEEK_END) - LAST_LINE_BYTES_MAX))
         lines = f.read().splitlines()
     try:

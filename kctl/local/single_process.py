@@ -23,7 +23,7 @@ from kcore import log, process, tasks
 from kcore.env import Env
 from kctl.local.components import SHARED_PROCESS, STOP_ORDER, Component
 from kctl.local.layout import Layout
-from kctl.local.logs import LogFile
+from kctl.local.logs import NEW, LogFile
 from kctl.local.warm import Warm
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class Logs(io.TextIOBase):
 
     def enter(self, name: str) -> None:
         """Give the running task, and all that it starts, the log of a component."""
-        file = LogFile(self._layout.log(name), self._descriptors.get(name))
+        file = LogFile(self._layout.log(name), self._descriptors.get(name, NEW))
         self._files[file.fileno()], self._descriptors[name] = file, file.fileno()
         log.DESCRIPTOR.set(file.fileno())
         structlog.contextvars.bind_contextvars(component=name)
@@ -86,23 +86,23 @@ class Host:
             from knode.runtime import delegation  # noqa: PLC0415 — a cluster without nodes needs none of the agent
 
             await delegation.share(env, self._layout.data)
-        loop, orphaned = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_reader(self._line, self._obey, ready, orphaned)
+        loop = asyncio.get_running_loop()
+        loop.add_reader(self._line, self._obey, ready)
         try:
-            await orphaned.wait()
+            await loop.create_future()
         finally:
             self._stopping = True
             loop.remove_reader(self._line)
             for role in STOP_ORDER:
                 await _stopped([task for component, task in self._running.values() if component.role == role])
 
-    def _obey(self, all_ready: process.Ready, orphaned: asyncio.Event) -> None:
+    def _obey(self, all_ready: process.Ready) -> None:
         try:
             message, descriptors, _, _ = socket.recv_fds(self._line, MESSAGE_BYTES_MAX, 1)
         except ConnectionError:
             message, descriptors = b'', []
-        if not message:
-            orphaned.set()
+        if not message:  # the supervisor has died, so the kernel sends SIGTERM
+            asyncio.get_running_loop().remove_reader(self._line)
             return
         component: Component = pickle.loads(message)  # noqa: S301 — from our supervisor
         if descriptors:

@@ -7,7 +7,7 @@ import json
 import psutil
 import pytest
 
-from tests.support.waiting import until_sync
+from kctl.local.processes import survivors
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
@@ -30,10 +30,11 @@ def test_pods_outlive_the_single_process_and_separate_processes_adopt_them(new_c
     refused = cluster.kctl('cluster', 'kill', 'node-1', '--data-dir', str(cluster.data), check=False)
     assert 'node-1 cannot get a signal alone' in refused.stderr
 
-    psutil.Process(pid_of('supervisor')).suspend()
+    supervisor, components = psutil.Process(pid_of('supervisor')), psutil.Process(shared)
+    supervisor.suspend()
     assert f'(process {shared}) got SIGKILL' in cluster.kill('components')
-    psutil.Process(pid_of('supervisor')).kill()
-    until_sync(lambda: not any(process.name() in {'supervisor', 'components'} for process in cluster.processes()))
+    supervisor.kill()
+    assert survivors([supervisor, components], 60) == []
     cluster.up('--no-single-process')
     assert len({pid_of(name) for name in ('store-1', 'api-1', 'node-1', 'node-2')}) == 4
     assert containers() == before

@@ -19,6 +19,7 @@ import structlog
 from kcore.config import Config
 from kcore.env import Env
 from kcore.tasks import DataLost
+from kctl.local import logs
 from kctl.local.components import ENTRIES, Entry, everyone
 from kctl.local.layout import Layout
 from kctl.local.processes import survivors
@@ -109,3 +110,15 @@ def test_the_components_stop_in_order_when_the_supervisor_is_killed(supervisor, 
     supervisor.send_signal(signal.SIGKILL)
     assert survivors([components], 60) == []
     assert (tmp_path / 'stopped').read_text().split() == ['manager-1', 'api-1', 'store-1', 'store-2']
+
+
+def test_a_components_log_is_rotated_under_its_descriptor_and_may_be_deleted(tmp_path, monkeypatch):
+    monkeypatch.setattr(logs, 'LOG_BYTES_MAX', 4)
+    file = logs.LogFile(path := tmp_path / 'api-1.log', logs.NEW)
+    with open(file.fileno(), 'w') as descriptor:
+        file.write('first')
+        descriptor.write('next')
+        assert not os.get_inheritable(file.fileno())
+    assert (path.with_suffix('.log.1').read_text(), logs.last_error(path)) == ('first', 'next')
+    path.unlink()
+    assert logs.last_error(path) == ''
