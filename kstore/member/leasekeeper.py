@@ -37,6 +37,7 @@ CHECKPOINT_S = 1.0
 No lease is shorter, so none can begin and end between two passes.
 """
 IDLE_S_MAX = 60.0
+"""The longest sleep while no lease needs anything."""
 PROOF_S = 0.1
 """For how long a read round proves to renewals that this member leads. It doubles the rate of a single client."""
 

@@ -43,9 +43,10 @@ class Flusher:
         self._interval_s = interval_s
         self.linger_s = LINGER_INTERVALS * interval_s
         self._busy_at = clock.monotonic()
-        self._unflushed, self._worthwhile, self._flush_now = asyncio.Event(), asyncio.Event(), asyncio.Event()
-        self._worthwhile.set()
+        self._unflushed, self._flush_now = asyncio.Event(), asyncio.Event()
+        self._worthwhile = asyncio.Event()
         """Clear only while few changes wait for more."""
+        self._worthwhile.set()
         self._defrags: list[Respond] = []
         self.commits = Buckets(DISK_BUCKETS_S)
         """A histogram of the time that a flush takes."""

@@ -33,7 +33,10 @@ def feed(core: RaftCore, follower: int, pr: Progress, *, announce: bool) -> None
 def _append(
     core: RaftCore, follower: int, pr: Progress, *, with_entries: bool = False, held: bool = False, hint: int = 0
 ) -> bool:
-    """Send one append, or start a snapshot when what the follower needs is gone. Returns False for the latter."""
+    """Send one append, or start a snapshot when what the follower needs is gone. Returns False for the latter.
+
+    held: repeat the commit index that was sent last.
+    """
     log = core.log
     previous = pr.next - 1
     if previous < log.offset or (previous == 0 and not core.founded_with(follower)):

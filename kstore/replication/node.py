@@ -60,6 +60,7 @@ class Node:
         self.patient: Callable[[], bool] = lambda: False
         """Whether this member may learn of commits only from heartbeats (`RaftCore.patient`). Set it before `run`."""
         self.may_rest: Callable[[], bool] = lambda: False
+        """The same for `RaftCore.may_rest`."""
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
