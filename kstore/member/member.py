@@ -342,7 +342,10 @@ class Member:
             connection.watches.restart(published)
 
     async def _progress(self) -> NoReturn:
+        unreported = asyncio.Event()
+        self.hub.on_unreported = unreported.set
         while True:
-            await set_within(self.hub.unreported, PROGRESS_REPEAT_S - PROGRESS_S)
             await asyncio.sleep(PROGRESS_S)
+            unreported.clear()
             self.hub.progress()
+            await set_within(unreported, PROGRESS_REPEAT_S - PROGRESS_S)

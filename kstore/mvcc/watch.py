@@ -16,7 +16,6 @@ segment tree, so a look-up takes logarithmic time, and overlapping ranges need l
 
 from __future__ import annotations
 
-import asyncio
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
@@ -136,8 +135,8 @@ class Hub:
         self._stale = False
         self._reporting: dict[Feed, None] = {}
         """The feeds that asked for progress notices."""
-        self.unreported = asyncio.Event()
-        """Set while one of them may not know the present revision."""
+        self.on_unreported: Callable[[], None] = lambda: None
+        """Called when one of them may no longer know the present revision."""
         self.published = store.revision
         """Everything up to this revision has been given to the feeds."""
         self.history_records = HISTORY_RECORDS
@@ -168,7 +167,7 @@ class Hub:
         feed.listeners[listener] = None
         if scope.flags & WatchFlag.PROGRESS:
             self._reporting[feed] = None
-            self.unreported.set()
+            self.on_unreported()
         return feed
 
     def leave(self, feed: Feed, listener: Listener) -> None:
@@ -211,7 +210,7 @@ class Hub:
                     feed.pending_bytes += len(event)
                     touched[feed] = None
         if not self._reporting.keys() <= touched.keys():
-            self.unreported.set()
+            self.on_unreported()
         for feed in touched:
             if not feed.resting:
                 self._send_and_rest(feed)
@@ -232,7 +231,7 @@ class Hub:
         for feed in tuple(self._feeds.values()):
             self._send(feed)
         served, self.published = self.published, self._store.revision
-        self.unreported.set()
+        self.on_unreported()
         self.on_restart(served)
         return served
 
@@ -256,7 +255,6 @@ class Hub:
 
     def progress(self) -> None:
         """Send the current revision to the feeds that asked for progress and were idle since the last call."""
-        self.unreported.clear()
         for feed in tuple(self._reporting):
             if not feed.pending:
                 if feed.progress < self.published:
