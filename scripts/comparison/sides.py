@@ -9,7 +9,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -25,6 +24,7 @@ from kcore.tasks import BadSetting
 from kctl.local.credentials import Leaf, kubeconfig
 from kctl.local.pki import Authority
 from scripts.comparison.client import Client, Request
+from tests.support.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 INSTALL = 'micromamba create -p DIR -c conda-forge kubernetes-server=1.34.3 etcd'
@@ -107,11 +107,6 @@ def program(name: str, folder: Path | None) -> str:
     if found := server and (shutil.which(name, path=Path(server).resolve().parent) or shutil.which(name)):
         return found
     raise SetupError(f'{name} is not in {folder or "the PATH"}; run `{INSTALL}`, then pass --bin DIR/bin')
-
-
-def free_port() -> int:
-    with socket.create_server(('127.0.0.1', 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def _release_of(side: Side, *, running: bool) -> str:
