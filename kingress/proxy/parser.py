@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Collection
+from contextlib import suppress
 from itertools import groupby
 from types import SimpleNamespace
 
@@ -175,10 +176,7 @@ class Parser:
         if b'transfer-encoding' in special:
             if special[b'transfer-encoding'].rstrip(b' ').lower() != b'chunked' or b'content-length' in special:
                 raise Malformed('the only supported Transfer-Encoding is chunked, without a Content-Length')
-            self._chunks = _Chunks(self._held_back)
-            if not self._ends:
-                self._llhttp.feed_data(b'0\r\n\r\n')
-                self._ends = 0
+            self._begin_chunks()
         elif b'content-length' in special:
             try:
                 message.length = self._due = int(special[b'content-length'])
@@ -190,6 +188,16 @@ class Parser:
             if b'x-request-id' in names:
                 special.pop(b'x-request-id', None)
         return special
+
+    def _begin_chunks(self) -> None:
+        """Give the body to a parser of its own. The one of the heads gets an empty body, if it expects any."""
+        self._chunks = _Chunks(self._held_back)
+        if not self._ends:
+            with suppress(HttpParserError):
+                self._llhttp.feed_data(b'0\r\n\r\n')
+            if not self._ends:
+                raise Malformed('the length of the body is ambiguous')
+            self._ends = 0
 
     def _hold(self, data: bytes, start: int) -> None:
         """Keep an incomplete head. start: where its header lines begin; 0 if it has no valid first line."""
@@ -233,7 +241,7 @@ class RequestParser(Parser):
         if line is None:
             if data.startswith((b'\r', b'\n')):
                 return self.request(data.lstrip(b'\r\n'))
-            if len(data) >= LINE_BYTES_MAX and _IS_TEXT(start_of := data[:LINE_BYTES_MAX]) and b'\n' not in start_of:
+            if len(data) >= LINE_BYTES_MAX and b'\n' not in data[:LINE_BYTES_MAX] and _IS_TEXT(data, 0, LINE_BYTES_MAX):
                 raise _target_too_long()
             self._hold(data, 0)
             return None
