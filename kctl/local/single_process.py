@@ -42,7 +42,8 @@ def main(layout: Layout, components: Sequence[Component], line: socket.socket, o
     warm.load(components)  # a later import would stall the components that run
     from kcore.config import Config  # noqa: PLC0415 — the supervisor imports this module, and needs no pydantic
 
-    level = min((config.log_level for config in warm.settings()), key=get_args(log.Level).index, default='info')
+    levels: list[log.Level] = [config.log_level for config in warm.settings()] or ['info']
+    level = min(levels, key=get_args(log.Level).index)
     sys.stdout = sys.stderr = logs = Logs(layout, own)
     host = Host(layout, components, warm, line, logs)
     return process.main(SHARED_PROCESS, host.run, Config(log_level=level))

@@ -192,10 +192,10 @@ class Parser:
     def _begin_chunks(self) -> None:
         """Give the body to a parser of its own. The one of the heads gets an empty body, if it expects any."""
         self._chunks = _Chunks(self._held_back)
-        if not self._ends:
+        if self._ends == 0:
             with suppress(HttpParserError):
                 self._llhttp.feed_data(b'0\r\n\r\n')
-            if not self._ends:
+            if self._ends != 1:
                 raise Malformed('the length of the body is ambiguous')
             self._ends = 0
 
