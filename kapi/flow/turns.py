@@ -131,10 +131,6 @@ class LoopBudget:
         """Whether work waits for a later turn."""
         return bool(self._line or self.reads.held)
 
-    def starts_several(self) -> bool:
-        """Whether each turn starts several requests, because a lone flow has a backlog."""
-        return not self._company and self.backlog()
-
     def note_request(self, flow: str) -> None:
         """Note that a request of `flow` has arrived; '' for an unclassified request or a chunk of a response."""
         if flow != self._flow:

@@ -121,7 +121,6 @@ class Registry:
 
         Raises AlreadyExists, InvalidObject, and what admission raises.
         """
-        await write.keep_step()
         kind = kind.under(self.gates)
         metadata.wipe(metadata.place(kind, obj, namespace), dry_run=write.options.dry_run)
         if kind.has_status and not kind.strategy.status_on_create:
@@ -147,7 +146,6 @@ class Registry:
 
     async def _create_once(self, attributes: Attributes, obj: Obj, write: Write) -> Entry:
         kind, namespace, strategy = attributes.kind, attributes.namespace, attributes.kind.strategy
-        await write.keep_step()
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
         write.warnings += strategy.adapt(obj, None)
         strategy.prepare(obj, None)
@@ -248,7 +246,6 @@ class Registry:
         self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write
     ) -> tuple[Obj, Attributes]:
         """The valid object that an update asks for, and what admission sees of it. `place`: namespace and name."""
-        await write.keep_step()
         namespace, name = place
         metadata.place(kind, new, namespace)
         metadata.check_name(new, name)

@@ -5,7 +5,6 @@ Source: apiserver pkg/registry/rest/update.go, where a resource has one update s
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
@@ -152,17 +151,6 @@ class Write:
     """The kind of the URL, where that is a view of the one that is written."""
     empties: Sequence[Path] = ()
     """Where the request has an empty list or map in a field of `Strategy.tells_empty`."""
-    in_step: bool = False
-    """Whether other writes have started in the same turn of the event loop."""
-
-    async def keep_step(self) -> None:
-        """Let the writes that started with this one get as far, before any of them goes on.
-
-        The code of a whole write does not fit the processor's caches, but that of a step does. A write in step takes
-        a tenth less CPU time.
-        """
-        if self.in_step:
-            await asyncio.sleep(0)
 
     def in_view(self, errors: Iterable[Invalid], new: Obj, old: Obj | None) -> Iterable[Invalid]:
         """Add the errors under the rules of the requested view to those of the stored kind, or replace them."""

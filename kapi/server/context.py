@@ -86,8 +86,6 @@ class Context:
     """The reply in JSON, if the audit log wants it and could not read the one that is sent."""
     admitted: bool = False
     """Whether the request has passed authentication and flow control."""
-    in_step: bool = False
-    """See `Write.keep_step`."""
     is_long_poll: bool = False
     seat: Seat | None = None
     on_exit: list[Callable[[], None]] = field(default_factory=list)
@@ -115,7 +113,6 @@ class Context:
             self.rules,
             asked=self.kind,
             empties=self.empties,
-            in_step=self.in_step,
         )
 
 

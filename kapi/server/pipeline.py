@@ -40,7 +40,6 @@ Stage = Callable[[Context], Awaitable[None] | None]
 EXTRA = 'impersonate-extra-'
 REFUSED = 'refused'
 """The flow that limits the parsing of requests from connections without a known user."""
-_IN_STEPS = frozenset({'create', 'update', 'patch'})
 _WIDE = frozenset({'list', 'watch', 'deletecollection'})
 
 
@@ -198,12 +197,6 @@ def inject_faults(ctx: Context) -> Awaitable[None] | None:
     return None
 
 
-def keep_step(ctx: Context) -> Awaitable[None] | None:
-    """Let writes that start in one turn take their steps together; see `Write.keep_step`."""
-    ctx.in_step = ctx.info.verb in _IN_STEPS and ctx.server.fairness.turns.starts_several()
-    return asyncio.sleep(0) if ctx.in_step else None
-
-
 def lose_reply(ctx: Context) -> Awaitable[None] | None:
     if ctx.server.faults.rules and isinstance(ctx.reply, Reply):
         return ctx.server.faults.inject(ctx.request, applied=True)
@@ -222,7 +215,6 @@ PIPELINE: tuple[Stage, ...] = (
     causes.attribute,
     negotiate,
     count_long_running,
-    keep_step,
     dispatch,
     lose_reply,
 )

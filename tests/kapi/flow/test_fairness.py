@@ -158,13 +158,11 @@ async def test_a_lone_flow_starts_more_requests_per_turn_until_another_flow_arri
         return lv.executing - before
 
     assert await begun_in(10) == 10 * PLACES_ALONE
-    assert turns.starts_several()
     refused = asyncio.ensure_future(turns.refusals.turn())  # whosoever it was
     for _ in range(3):
         await asyncio.sleep(0)
     turns.note_request('flood')
     assert await begun_in(10) == 10 * PLACES
-    assert not turns.starts_several()
     await cancel(refused, *flood)
 
 

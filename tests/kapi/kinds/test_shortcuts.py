@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 import re
 from itertools import count, product
@@ -10,13 +9,11 @@ from itertools import count, product
 import pytest
 
 from kapi.admission.plugins.service_account import TOKEN_PROJECTION
-from kapi.authn.user import SYSTEM
 from kapi.kinds import formats, resources
 from kapi.kinds.core.pod import KIND, PodStrategy
 from kapi.kinds.field import Root
 from kapi.kinds.podspec import annotated, replicas, volumes, warnings
 from kapi.registry.normal import normalise
-from kapi.registry.write import Write
 from kapi.schemas import schema_for
 from kapi.storage.codec import clone
 from kcore.features.gates import DEFAULT, gates_of
@@ -133,22 +130,3 @@ def test_replicas_that_differ_in_the_name_of_their_tokens_volume_are_checked_onc
         spec = {'volumes': [{'name': f'kube-api-access-{suffix}'}]}
         check(Root({'metadata': {'generateName': 'a'}, 'spec': spec}, gates=gates))
     assert [pod.gates for pod in checked] == [DEFAULT, gates_of('1.33')]
-
-
-async def test_writes_in_step_take_each_step_together(api, world, monkeypatch):
-    steps = []
-
-    def noting(name):
-        step = getattr(PodStrategy, name)
-        monkeypatch.setattr(PodStrategy, name, lambda *args: steps.append(name) or step(*args))
-
-    noting('default'), noting('prepare')
-    await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
-    await world.server.cache.fresh()  # a pod would wait for its account, which is a step too
-    await asyncio.gather(*(world.server.registry.create(KIND, 'default', *write_of(n)) for n in 'ab'))
-    assert steps == ['default', 'default', 'prepare', 'prepare']
-
-
-def write_of(name):
-    spec = {'serviceAccountName': 'default', 'containers': [{'name': 'c', 'image': 'i'}]}
-    return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name}, 'spec': spec}, Write(SYSTEM, in_step=True)
