@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import tempfile
@@ -105,13 +106,21 @@ class Pods(World):
         column = f'cat /proc/{pid}/uid_map' if self.single_user else f'grep Uid /proc/{pid}/status | tr -d Uid:'
         return int(self.sh(pod, column).split()[0])
 
-    async def event(self, reason):
-        """Wait for the first event with this reason, and return its message."""
-        async with asyncio.timeout(WITHIN_S):
-            watch = self.client.watch(EVENTS, self.namespace, resource_version='', field_selector=f'reason={reason}')
-            async for event in watch:
-                if event.type == 'ADDED':
-                    return event.object['message']
+    async def event(self, reason, saying=''):
+        """Wait for an event with this reason whose message contains `saying`, and return the message.
+
+        The agent repeats a failed step, and its first failure can be another one: a controller has yet to write.
+        """
+        seen = []
+        watch = self.client.watch(EVENTS, self.namespace, resource_version='', field_selector=f'reason={reason}')
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WITHIN_S):
+                async for event in watch:
+                    if event.type == 'ADDED':
+                        seen.append(event.object['message'])
+                        if saying in seen[-1]:
+                            return seen[-1]
+        pytest.fail(f'no event {reason} says {saying!r}; those with this reason say {seen}')
 
 
 @pytest.fixture

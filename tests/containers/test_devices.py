@@ -65,7 +65,7 @@ async def test_a_plugin_prepares_a_claim_and_undoes_that_after_its_last_pod_alth
     pods.sh('plugin', f"echo '{json.dumps(cdi)}' > /cdi/gpu.json")
     claim = await allocate(pods, pods.namespace)
     await pods.create('a', 'sh', '-c', 'trap exit TERM; sleep 600 & wait', **CLAIMING)
-    assert f'DRA driver {pods.namespace} is not registered' in await pods.event('FailedPrepareDynamicResources')
+    await pods.event('FailedPrepareDynamicResources', saying=f'DRA driver {pods.namespace} is not registered')
     plugin = DevicePlugin(pods.namespace, root, None)
     await plugin.start()
     await pods.ready('a')

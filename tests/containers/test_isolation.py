@@ -90,7 +90,7 @@ async def test_an_image_of_another_platform_is_a_clear_error(pods):
     content = pods.registry.content
     content.index('foreign', '1', {'linux/s390x': content.image('foreign', '', [[Entry('x')]], architecture='s390x')})
     await pods.create('p', image=f'{pods.registry.address}/foreign:1')
-    assert 'linux/s390x' in await pods.event('Failed')
+    await pods.event('Failed', saying='linux/s390x')
 
 
 async def test_a_restarted_container_has_the_files_of_its_image_and_its_old_volume(pods):

@@ -64,7 +64,7 @@ async def test_a_link_in_the_node_never_leads_to_the_machine(private_pods, tmp_p
     assert await pods.script(script, nodeName='node-1', volumes=volumes, container=container) == ['new', 'new']
     assert [path.name for path in tmp_path.iterdir()] == ['secret']
     await pods.create('q', 'true', volumes=host_paths(v=(f'{tmp_path}/secret', 'File')), container=mounted(('v', '/v')))
-    assert '--mount MACHINE_PATH:NODE_PATH' in await pods.event('FailedMount')
+    await pods.event('FailedMount', saying='--mount MACHINE_PATH:NODE_PATH')
 
 
 async def test_directories_of_the_machine_appear_where_the_flag_puts_them(private_pods):

@@ -73,7 +73,7 @@ async def own_users_work(pods):
 async def test_a_pod_gets_ids_of_its_own_under_root_and_a_clear_refusal_with_one_id(pods):
     if pods.single_user:
         await pods.create('p', 'true', hostUsers=False)
-        assert 'uidmap' in await pods.event('FailedCreatePodSandBox')
+        await pods.event('FailedCreatePodSandBox', saying='uidmap')
         assert await reports_user_namespaces(pods) == {False}
         return
     _, first, _ = await own_users_work(pods)
@@ -82,7 +82,7 @@ async def test_a_pod_gets_ids_of_its_own_under_root_and_a_clear_refusal_with_one
     assert (user, masks) == ('5', '0')
     assert (int(first) > 0) == (int(extent.split()[1]) not in {0, int(first)}) == (os.geteuid() == 0)
     await pods.create('program', 'true', image='host:/bin/true', hostUsers=False)
-    assert 'use a container image' in await pods.event('Failed')
+    await pods.event('Failed', saying='use a container image')
 
 
 @pytest.mark.needs('root', 'userns', 'mount', 'minutes')

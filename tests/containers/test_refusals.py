@@ -35,7 +35,7 @@ async def test_without_namespaces_up_prints_the_remedy_and_pods_get_events(regis
             assert 'no user namespace' in await pods.event('SharedNetwork')
             assert 'processes of the machine' in await pods.event('SharedProcesses')
             await pods.create('real', 'true')
-            assert 'the kernel gives user 4242 no user namespace' in await pods.event('Failed')
+            await pods.event('Failed', saying='the kernel gives user 4242 no user namespace')
     finally:
         machine.down()
 

@@ -60,7 +60,7 @@ async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pod
     pods.kubectl('expose', 'deployment', 'web', '--port=8080', '--target-port=80')
     pods.kubectl('rollout', 'status', 'deployment/web')
     await pods.create('silent', 'sleep', '600', image='busybox', container=probed(httpGet={'port': 80}))
-    assert 'connection refused' in await pods.event('Unhealthy')
+    await pods.event('Unhealthy', saying='connection refused')
     addresses = pods.kubectl('get', 'pods', '-l', 'app=web', '-o', 'jsonpath={.items[*].status.podIP}').split()
     script = '; '.join(patiently(f'wget -qO- {where}') for where in (*addresses, 'web:8080'))
     assert pods.sh('silent', script).splitlines() == [PAGE] * 4

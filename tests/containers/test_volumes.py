@@ -96,16 +96,14 @@ async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_
     volumes = host_paths(v='/sys/new')
     assert await pods.script('ls -A /v', volumes=volumes, container=mounted(('v', '/v', {'readOnly': True}))) == []
     await pods.create('q', 'true', volumes=volumes, container=mounted(('v', '/v')))
-    message = await pods.event('FailedMount')
-    assert '/sys/new: ' in message
-    assert '--pod-network private' in message
+    assert '--pod-network private' in await pods.event('FailedMount', saying='/sys/new: ')
 
 
 async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(default_pods, tmp_path):
     pods = default_pods
     container = mounted(('v', '/v', {'mountPropagation': 'Bidirectional'}), securityContext={'privileged': True})
     await pods.create('p', 'true', volumes=host_paths(v=str(tmp_path)), container=container)
-    assert '--pod-network private' in await pods.event('Failed')
+    await pods.event('Failed', saying='--pod-network private')
 
 
 @pytest.mark.needs('mount')
