@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection
-from decimal import Decimal
 from typing import Any, NoReturn
 
 import structlog
@@ -24,7 +23,6 @@ from kcore.backoff import Backoff
 from kcore.contracts.machines import taint_of
 from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.env import Env
-from kcore.meta import quantity
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, owner_ref, status_of
 from kcore.meta.times import format_micro
@@ -85,7 +83,8 @@ class NodeKeeper:
         self._changed = asyncio.Event()
         self._release.on_change(self._changed.set)
         self._node: Obj | None = None
-        self._sent: dict[str, Any] | None = None
+        self._sent: tuple[Obj, Obj] | None = None
+        """The essence of the last report, and of what the API stored: it drops zeros and rewrites quantities."""
         self._sent_at = float('-inf')
         self._lease: Obj | None = None
         self._leases = client.within(config.lease_duration_s / 4)
@@ -239,8 +238,7 @@ class NodeKeeper:
         essence = _essence(status)
         now = self._env.clock.monotonic()
         # What others made of the status (a lost node's conditions become Unknown) has to be put right at once.
-        agreed = _essence(status_of(node))
-        same = essence == self._sent and all(_agrees(k, agreed[k], v) for k, v in essence.items())
+        same = self._sent == (essence, _essence(status_of(node)))
         unannounced = self._closing and not self._reported.is_set()  # if it was not Ready, only the message changes
         if same and not unannounced and now - self._sent_at < self._config.status_period_s:
             return
@@ -253,7 +251,7 @@ class NodeKeeper:
             self._node = None
             raise
         self._announce(status_of(node), status)
-        self._sent, self._sent_at = essence, now
+        self._sent, self._sent_at = (essence, _essence(status_of(self._node))), now
         self.registered.set()
         if any(c['message'] == SHUTTING_DOWN for c in status['conditions']):
             self._reported.set()
@@ -329,14 +327,3 @@ def _essence(status: dict[str, Any]) -> dict[str, Any]:
         if c['type'] in {'Ready', 'MemoryPressure', 'DiskPressure', 'PIDPressure'}
     }
     return keep
-
-
-def _agrees(field: str, found: Any, wanted: Any) -> bool:
-    """Whether a status field already has the wanted value. Resources compare by amount, ignoring other writers'."""
-    if field not in {'capacity', 'allocatable'}:
-        return bool(found == wanted)
-    return all(_amount((found or {}).get(name)) == _amount(text) for name, text in wanted.items())
-
-
-def _amount(text: str | None) -> Decimal | None:
-    return None if text is None else quantity.parse(text)

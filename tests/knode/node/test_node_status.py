@@ -141,6 +141,22 @@ async def test_an_extended_resource_is_allocatable_while_it_is_in_the_capacity(c
         assert await cluster.client.get(NODES, name) == node
 
 
+@pytest.mark.kubeling
+async def test_a_status_that_the_api_stores_in_another_form_is_not_sent_again(cluster, tmp_path):
+    config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path, listen='127.0.0.1:0')
+    images = {'images': [{'names': ['stand-in'], 'sizeBytes': 0}]}
+    client = cluster.client
+    keeper = NodeKeeper(config, client, client.env, AddressPool(), emit=print, details=lambda: images)
+    task = start_detached('status', keeper.run_status())
+    await keeper.registered.wait()
+    await cluster.clock.advance('1s')
+    status = (await client.get(NODES, 'n'))['status']
+    assert status['images'] == [{'names': ['stand-in']}]
+    await cluster.clock.advance('30s')
+    assert (await client.get(NODES, 'n'))['status'] == status
+    await stop(task)
+
+
 def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged_ones_are_not_used(env, tmp_path):
     def start():
         config, pool = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path), AddressPool()
