@@ -1,7 +1,7 @@
 """Calls of Linux that some builds of Python lack: those of conda-forge and uv are compiled against old headers.
 
 All builds take the same way, through the C library, so the way that is tested is the way that users take.
-Source: the manual pages memfd_create(2), pidfd_open(2) and pidfd_send_signal(2).
+Source: the manual pages memfd_create(2), pidfd_open(2), pidfd_send_signal(2) and mallopt(3).
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import sys
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
 """System call numbers, the same on x86-64 and aarch64. glibc has had functions for these calls only since 2.36."""
 _MFD_CLOEXEC = 1
+_M_MMAP_THRESHOLD, _M_ARENA_MAX = -3, -8
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -30,6 +31,17 @@ def open_process(pid: int) -> int:
 def signal_process(descriptor: int, number: int) -> None:
     """Send a signal to the process of `open_process`, never to a later one with its pid. Raises OSError."""
     _call('syscall', *map(ctypes.c_long, (_PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)))
+
+
+def prefer_memory_to_speed() -> None:
+    """Let malloc keep one heap for all threads, and give each block from 128 KiB on pages of its own.
+
+    Each TLS connection has a buffer of 256 KiB and uses little of it. In the heap, such buffers lie on pages that are
+    resident already, and so displace the small blocks. Only glibc has these settings; elsewhere nothing changes.
+    """
+    if hasattr(_libc, 'gnu_get_libc_version'):
+        _libc.mallopt(_M_MMAP_THRESHOLD, 128 << 10)
+        _libc.mallopt(_M_ARENA_MAX, 1)
 
 
 def _call(function: str, *arguments: object) -> int:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, get_args
 
 import structlog
 
-from kcore import log, process, tasks
+from kcore import linux, log, process, tasks
 from kcore.env import Env
 from kctl.local.components import SHARED_PROCESS, STOP_ORDER, Component
 from kctl.local.layout import Layout
@@ -38,6 +38,7 @@ def main(layout: Layout, components: Sequence[Component], line: socket.socket, o
     line:  brings a pickled Component. With the descriptor for its readiness it starts, and without one it stops.
            The answer is its name and exit code, when it has ended.
     """
+    linux.prefer_memory_to_speed()  # saves 11 MB of an idle cluster
     warm = Warm()
     warm.load(components)  # a later import would stall the components that run
     from kcore.config import Config  # noqa: PLC0415 — the supervisor imports this module, and needs no pydantic

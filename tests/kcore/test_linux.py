@@ -84,3 +84,19 @@ def test_the_ingress_loads_a_certificate() -> None:
 def test_an_abandoned_shim_is_killed(child: subprocess.Popen[bytes]) -> None:
     assert remains.end_all([{'pid': child.pid, 'start_ticks': host.start_ticks(child.pid), 'own_pids': True}]) == 1
     assert child.wait() == -signal.SIGKILL
+
+
+def test_a_large_block_gets_pages_of_its_own_although_a_larger_one_was_freed() -> None:
+    script = """
+import ctypes, sys
+from kcore import linux
+libc = ctypes.CDLL(None)
+libc.malloc.restype = ctypes.c_size_t
+if sys.argv[1] == 'memory':
+    linux.prefer_memory_to_speed()
+bytearray(4 << 20)
+print(libc.malloc(256 << 10) > libc.malloc(1024) + (1 << 30))
+"""
+    argv = [sys.executable, '-c', script]
+    apart = [subprocess.check_output([*argv, prefer], cwd=ROOT, text=True).strip() for prefer in ('speed', 'memory')]
+    assert apart == ['False', 'True']
