@@ -149,11 +149,10 @@ def test_a_garbled_corefile_is_refused_or_answers_every_name():
     assert 30 < served < 270
 
 
-def test_the_last_good_setting_outlasts_a_mistake_and_the_agent():
+def test_the_last_good_setting_outlasts_a_mistake_and_the_agent(tmp_path):
     async def scenario(plane):
         client = plane.admin
-        config = NodeConfig(name='n', kubeconfig=Path('/unused'), data_dir=Path('/data'))
-        plane.env.disk.mkdir(config.data_dir)
+        config = NodeConfig(name='n', kubeconfig=Path('/unused'), data_dir=tmp_path)
 
         def agent() -> tuple[Names, Settings]:
             return (names := names_of({})), Settings(config, client, names)
