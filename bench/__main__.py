@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import importlib.util
+import os
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -152,4 +153,6 @@ def main() -> int:
 
 
 if __name__ == '__main__':
+    if os.nice(0) == 0:
+        os.nice(1)  # root's store would raise its priority from 0, and so run before its peer and the load
     sys.exit(main())
