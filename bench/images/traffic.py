@@ -27,18 +27,22 @@ from tests.registry.recipes import Recipe, busybox
 
 NGINX, WRK = '/usr/sbin/nginx', '/usr/bin/wrk'
 PORT = 8080
+TARGET_PORT = 8081
+"""The server's port behind the Service. On one port, connections would collide with the direct ones in TIME_WAIT."""
 MODES = {'keep-alive': (), 'new connections': ('-H', 'Connection: close')}
 Run = Callable[..., str]
 
 
 def web() -> Recipe:
     layers, config = busybox()
-    return [*layers, [*files(NGINX, WRK), Entry('tmp/nginx.conf', nginx_config(str(PORT)).encode())]], config
+    settings = Entry('tmp/nginx.conf', nginx_config(str(PORT), str(TARGET_PORT)).encode())
+    return [*layers, [*files(NGINX, WRK), settings]], config
 
 
-def nginx_config(listen: str) -> str:
+def nginx_config(*addresses: str) -> str:
+    listen = ''.join(f'listen {address};' for address in addresses)
     paths = ''.join(f'{kind}_temp_path temp;' for kind in ('client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'))
-    server = f'server {{ listen {listen}; root .; location = / {{ return 200 "{"x" * 600}"; }} }}'
+    server = f'server {{ {listen} root .; location = / {{ return 200 "{"x" * 600}"; }} }}'
     http = f'http {{ access_log off; keepalive_requests 1000000000; {paths} {server} }}'
     return f'daemon off; master_process off; user nobody root; pid nginx.pid; events {{}} {http}'
 
@@ -50,7 +54,7 @@ def nginx(directory: Path | str) -> list[str]:
 async def deploy(lab: Lab, data: Path) -> tuple[str, str]:
     """Start the pods `server` and `client`, and return the server's address and its Service's, once they answer."""
     async with connected(data) as pods:
-        spec = {'selector': {'name': 'server'}, 'ports': [{'port': PORT}]}
+        spec = {'selector': {'name': 'server'}, 'ports': [{'port': PORT, 'targetPort': TARGET_PORT}]}
         made = await pods.client.create(SERVICES, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec})
         await pods.run(['server'], lab.image(web), nginx('/tmp'))
         await pods.run(['client'], lab.image(web))
