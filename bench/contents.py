@@ -119,7 +119,7 @@ TABLES = {
     'dashboard': _table(
         ['dashboard --seconds 2'], View('first_rows_ms all_rows_ms frame_cpu_ms server_cpu_ms tab_pss_mb')
     ),
-    'logs': _table(['logs --runs 1'], View('mb_per_cpu_s disk_percent added_peak_mb ms', flat=True)),
+    'logs': _table(['logs --runs 1'], View('mb_per_cpu_s disk_pct added_peak_mb ms', flat=True)),
     'machines': _table(
         [f'machines --seconds 1 {_only("carrier", "routes", "vxlan")}', 'machines --runs 1 --case agents'],
         View('requests_per_s connections_per_s mib_per_s'),

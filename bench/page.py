@@ -156,7 +156,7 @@ def _summary(results: Mapping[str, Measurement]) -> str:
         for met in tables.verdicts(r, _goals(name)).values()
     ]
     machines = dict.fromkeys(f'{m.about["processor"]} ({m.about["system"]})' for m in results.values())
-    closing = f'The tables below meet {sum(met)} of their {len(met)} targets. The machines: {"; ".join(machines)}. '
+    closing = f'The tables below meet {sum(met)} of their {len(met)} targets. Measured on: {"; ".join(machines)}. '
     return f'{tables.markdown(lines)}\n{closing}'
 
 
