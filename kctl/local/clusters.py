@@ -18,7 +18,7 @@ import psutil
 from kcore.env import Env
 from kctl.local.claims import Claim, claim_of, claims
 from kctl.local.layout import Layout
-from kctl.local.processes import identity, running
+from kctl.local.processes import STOPPING, identity, running
 
 SUPERVISOR = 'supervisor'
 _POST = re.compile(r'(?P<data>.*)/run/(?P<name>supervisor|server-\d+)\.pid(?P<gone> \(deleted\))?')
@@ -35,10 +35,23 @@ class Running:
     deleted: bool
     """Whether its pid file has been deleted, and probably its directory too."""
     claim: Claim
+    moved: bool = False
+    """Whether `data` differs from the path with which it was started."""
 
     def layout(self, env: Env) -> Layout:
         """The cluster's layout from its directory, or as much of it as the claim tells."""
         return replace(Layout.load_or_default(self.data, env), port_base=self.claim.port_base)
+
+    def is_ending(self, env: Env) -> bool:
+        """Whether it stops, or will stop as soon as it notices that its directory is no longer in its place."""
+        if self.deleted or self.moved:
+            place = Path(self.claim.data) if self.moved else self.data
+            if not env.disk.exists(place / 'cluster.json'):
+                return True
+        try:
+            return self.process.name() == STOPPING
+        except psutil.NoSuchProcess:
+            return True
 
 
 @contextlib.contextmanager
@@ -80,7 +93,9 @@ def _running(claim: Claim, held: set[str]) -> Running:
     process = psutil.Process(claim.pid)
     if post is None:
         return Running(SUPERVISOR, process, Path(claim.data), False, claim)
-    return Running(post['name'], process, Path(post['data']), bool(post['gone']), claim)
+    data = Path(post['data'])
+    moved = claim_of(Layout(data)).cluster != claim.cluster
+    return Running(post['name'], process, data, bool(post['gone']), claim, moved)
 
 
 def of(layout: Layout, env: Env) -> dict[str, psutil.Process]:
@@ -96,6 +111,13 @@ def of(layout: Layout, env: Env) -> dict[str, psutil.Process]:
         if not is_reserving and (one.data == layout.data or (one.claim.cluster == mine and one.deleted)):
             found.setdefault(one.name, one.process)
     return found
+
+
+def ending(layout: Layout, env: Env) -> list[psutil.Process]:
+    """The supervisors that are about to end, of local clusters that were started in this directory or moved here."""
+    mine = claim_of(layout).cluster
+    here = (one for one in everywhere(env) if one.data == layout.data or one.claim.cluster == mine)
+    return [one.process for one in here if one.is_ending(env) and not one.layout(env).has_peers]
 
 
 def data_of(kubeconfigs: Sequence[Path], context: str | None, env: Env) -> Path | None:

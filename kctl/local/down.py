@@ -28,6 +28,13 @@ def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:
         return stop_leftovers(layout, names, env) + _stop_pods(layout.data, env) > 0 or bool(active)
 
 
+def finish_stop(data: Path, env: Env, say: Callable[[str], None]) -> None:
+    """Wait for a cluster that is about to end, so that a start does not take it for a running one."""
+    if ending := clusters.ending(Layout(data), env):
+        say(f'the earlier cluster of {data} is stopping; waiting for it')
+        stop(ending, STOP_TIMEOUT_S, say, lambda: _longest_grace_s(data, env))
+
+
 def _longest_grace_s(data: Path, env: Env) -> float:
     from kctl.local.pods import longest_grace_s  # noqa: PLC0415 — much to import, and rarely needed
 

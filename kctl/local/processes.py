@@ -24,6 +24,8 @@ T = TypeVar('T')
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 POLL_S = 0.01
 """The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
+STOPPING = 'stopping'
+"""The name of a supervisor's process once it has begun to stop. A name needs neither the data directory nor a disk."""
 
 
 def identity(pid: int) -> bytes:
@@ -121,9 +123,14 @@ def die_with_parent(parent: int) -> None:
         os._exit(1)
 
 
+def name_oneself(name: str) -> None:
+    """Set the name that `top` shows of this process."""
+    _prctl(PR_SET_NAME, ctypes.c_char_p(name.encode()))
+
+
 def call_oneself(name: str, data: Path) -> None:
     """Set what `ps`, `top` and `pgrep -f` show of this process. A fork would keep its parent's command line."""
-    _prctl(PR_SET_NAME, ctypes.c_char_p(name.encode()))
+    name_oneself(name)
     with contextlib.suppress(OSError, ValueError):
         first, end = map(int, read_file('/proc/self/stat').rpartition(b')')[2].split()[45:47])
         title = os.fsencode(f'{name} --data-dir {data}')[: end - first - 1]

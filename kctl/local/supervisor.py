@@ -27,7 +27,7 @@ from kctl.local.child import STOP_SIGNALS, become
 from kctl.local.components import START_STAGES, STOP_ORDER, Component
 from kctl.local.layout import Layout, Role
 from kctl.local.logs import last_error
-from kctl.local.processes import call_oneself, die_with_parent, identity
+from kctl.local.processes import STOPPING, call_oneself, die_with_parent, identity, name_oneself
 from kctl.local.runs import Recorder
 from kctl.local.stopping import STOP_GRACE_S
 from kctl.local.upkeep import Report, Upkeep
@@ -91,6 +91,7 @@ class Supervisor:
                 self._follow_pause()
                 self._restart_due()
                 self._end_for(self.upkeep.look())
+            name_oneself(STOPPING)
             self._stop_all()
 
     def _untie(self, tie: int) -> None:

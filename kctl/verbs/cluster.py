@@ -168,6 +168,7 @@ def _start(
     progress = Progress(env)
     if user_ids := wishes.pop('user_ids'):
         cluster.ask_for_user_ids(user_ids)
+    down.finish_stop(data_dir.resolve(), env, progress.say)
     wish = release.take_wish(wishes)
     if origin:
         wishes, wish = origin.options(wishes, wish, progress)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -15,6 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from kctl.local.processes import survivors
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.support.waiting import until_sync
 
@@ -41,6 +41,10 @@ def begin(cluster: LocalCluster, *flags: str) -> subprocess.Popen[str]:
 def gone(cluster: LocalCluster) -> bool:
     """Waits for the end of every process of a cluster."""
     return psutil.wait_procs(cluster.processes(), timeout=60)[1] == [] and cluster.processes() == []
+
+
+def supervisor(cluster: LocalCluster) -> psutil.Process:
+    return psutil.Process(json.loads((cluster.data / 'run' / 'supervisor.pid').read_text())['pid'])
 
 
 def pod(name: str, script: str, **spec: object) -> str:
@@ -103,7 +107,7 @@ def test_pods_get_their_grace_period_and_inherit_no_descriptor_of_the_callers_sh
     cluster.kctl('apply', '-f', '-', stdin=pod('slow', slow, terminationGracePeriodSeconds=60))
     cluster.kctl('apply', '-f', '-', stdin=ordered_pod(tmp_path / 'order'))
     cluster.kctl('wait', 'pod/slow', 'pod/ordered', '--for=condition=Ready', '--timeout=60s')
-    os.kill(json.loads((cluster.data / 'run' / 'supervisor.pid').read_text())['pid'], signal.SIGSTOP)
+    supervisor(cluster).suspend()
     cluster.down()
     assert gone(cluster)
     assert (tmp_path / 'end').read_text() == 'whole\n'
@@ -133,3 +137,44 @@ def test_a_cluster_ends_with_its_directory_and_another_can_be_made_there(
     cluster.kctl('cluster', 'delete', '--yes', '--data-dir', str(cluster.data))
     assert not cluster.data.exists()
     assert gone(cluster)
+
+
+@pytest.mark.parametrize('event', ['deleted', 'moved away', 'moved here'])
+def test_up_replaces_a_cluster_that_has_not_noticed_the_loss_of_its_directory(
+    new_cluster: Callable[[], LocalCluster], event: str
+) -> None:
+    cluster = new_cluster()
+    cluster.up(*SMALL)
+    cluster.kctl('create', 'configmap', 'earlier')
+    old, elsewhere = supervisor(cluster), cluster.data.with_name('elsewhere')
+    for process in [old, *old.children()] if event == 'deleted' else [old]:
+        process.suspend()
+    if event == 'deleted':
+        shutil.rmtree(cluster.data)
+    else:
+        cluster.data.rename(elsewhere)
+    if event == 'moved here':
+        cluster.data = elsewhere
+    assert 'The cluster is up' in cluster.up(*SMALL).stderr
+    assert survivors([old], 0) == []
+    assert ('earlier' in cluster.kctl('get', 'configmaps').stdout) == (event == 'moved here')
+
+
+def test_up_waits_for_a_cluster_that_is_stopping_and_starts_it_again(
+    new_cluster: Callable[[], LocalCluster], tmp_path: Path
+) -> None:
+    cluster = new_cluster()
+    cluster.up(*SMALL)
+    asked, may_end = tmp_path / 'asked', tmp_path / 'may-end'
+    script = f'trap "touch {asked}" TERM; touch {tmp_path}/runs; until [ -e {may_end} ]; do sleep 0.1; done'
+    cluster.kctl('apply', '-f', '-', stdin=pod('slow', script, terminationGracePeriodSeconds=60))
+    until_sync((tmp_path / 'runs').exists)
+    old = supervisor(cluster)
+    old.terminate()
+    until_sync(asked.exists)
+    with subprocess.Popen(command(cluster), cwd=ROOT, env=cluster.environment, stderr=subprocess.PIPE, text=True) as up:
+        first = up.stderr.readline()
+        may_end.touch()
+        assert 'is stopping' in first
+        assert 'The cluster is up' in up.stderr.read()
+    assert supervisor(cluster) != old
