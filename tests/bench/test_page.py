@@ -64,6 +64,13 @@ def test_the_page_has_every_table_as_it_was_measured():
     assert [row.label for row in SUMMARY if f'| {row.label} |' not in text] == []
 
 
+def test_every_column_of_a_table_has_a_figure():
+    for name, measured in page.stored().items():
+        for view in TABLES[name].views:
+            filled = {view.metrics[r['metric']] for r in measured.records if view.shows(r)}
+            assert filled == set(view.columns.split()), f'{name}: a metric is misspelt, or was not measured'
+
+
 def test_the_picture_of_watches_has_a_curve_for_each_store(tmp_path):
     from bench import plot  # matplotlib would slow every collection
 
