@@ -6,12 +6,14 @@ import asyncio
 import json
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import psutil
 import pytest
 
 from tests.e2e.conftest import LocalCluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
 WITHIN_S = 60.0
@@ -59,6 +61,14 @@ async def ask(ip: str, port: int) -> str:
     return answer.rpartition(b'\r\n')[2].decode()
 
 
+async def answering(ip: str, port: int) -> set[str]:
+    """The pods that answer some requests; none if one of the requests fails."""
+    try:
+        return {await ask(ip, port) for _ in range(12)}
+    except OSError:
+        return set()
+
+
 class Load:
     """Clients that send one request after another until they are stopped."""
 
@@ -98,11 +108,14 @@ class Load:
 
 
 @pytest.fixture
-def served(cluster: LocalCluster, namespace: str) -> dict[str, Any]:
-    """The Service, once all of its pods are behind it."""
+async def served(cluster: LocalCluster, namespace: str) -> dict[str, Any]:
+    """The Service, once all of its pods are behind it on every node. The agents learn of them after the rollout."""
     cluster.kubectl('-n', namespace, 'apply', '-f', '-', stdin=web())
     cluster.kubectl('-n', namespace, 'rollout', 'status', 'deployment/web', '--timeout=60s')
-    return cluster.get('service', 'web', '-n', namespace)['spec']
+    spec = cluster.get('service', 'web', '-n', namespace)['spec']
+    for address in node_addresses(cluster):
+        await until(partial(answering, address, spec['ports'][0]['nodePort']), lambda pods: len(pods) == 3)
+    return spec
 
 
 def node_addresses(cluster: LocalCluster) -> list[str]:
@@ -133,23 +146,11 @@ async def test_a_rolling_restart_under_load_fails_no_request(cluster, namespace,
 @pytest.mark.needs('minutes')
 async def test_when_an_agent_is_killed_the_others_serve_new_connections_at_once(cluster, served):
     """Only requests that were in flight through the killed agent, or reached it while it died, are lost."""
-    for node in ('node-1', 'node-2'):
+    for node, address in zip(('node-1', 'node-2'), node_addresses(cluster), strict=True):
         load = Load(served['clusterIP'], 8000)
         before = int(json.loads((cluster.data / 'run' / f'{node}.pid').read_text())['pid'])
         await load.during(psutil.Process(before).kill)
         assert load.late == []
         for _ in range(20):
             await ask(served['clusterIP'], 8000)
-        async with asyncio.timeout(WITHIN_S):
-            while not await serves_again(cluster, node, before):
-                await asyncio.sleep(0.05)
-
-
-async def serves_again(cluster: LocalCluster, node: str, before: int) -> bool:
-    """Whether a node's new agent listens where the old one did. Each node has its own node port."""
-    [address] = [a['address'] for a in cluster.get('node', node)['status']['addresses'] if a['type'] == 'InternalIP']
-    [service] = [s for s in cluster.get('services', '-A')['items'] if s['metadata']['name'] == 'web']
-    try:
-        return bool(await ask(address, service['spec']['ports'][0]['nodePort']))
-    except OSError:
-        return False
+        await until(partial(answering, address, served['ports'][0]['nodePort']))  # the new agent listens there
