@@ -70,7 +70,14 @@ def run(tmp_path):
 
 
 def test_the_quick_run_leaves_out_what_needs_programs_or_minutes(run):
-    assert run(NEEDY)[0] == {'plain': 'PASSED', 'kernel': 'SKIPPED'}
+    outcomes, text = run(NEEDY, '.')
+    assert outcomes == {'plain': 'PASSED', 'kernel': 'SKIPPED'}
+    assert 'were left out; name them, or add --full' in text
+
+
+def test_a_test_or_a_file_that_is_named_runs_without_the_full_option(run):
+    assert run(NEEDY, 'test_it.py::test_slow')[0] == {'slow': 'PASSED'}
+    assert run(NEEDY, 'test_it.py')[0].keys() == {'plain', 'slow', 'program', 'kernel'}
 
 
 def test_the_full_run_lists_each_unmet_need_with_its_remedy(run):

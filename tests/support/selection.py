@@ -1,4 +1,7 @@
-"""A pytest plugin that selects and skips tests by their `needs` marks, and lists the unmet needs at the end."""
+"""A pytest plugin that selects and skips tests by their `needs` marks, and lists the unmet needs at the end.
+
+A run without `--full` has the quick tests, and every test that the command line names by its id or by its file.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +29,20 @@ def needs_of(item: pytest.Item) -> list[str]:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    rest = config.getoption('rest')
-    kept, dropped = [], []
+    named_files = {(config.invocation_params.dir / name.partition('::')[0]).resolve() for name in config.args}
+
+    def is_wanted(item: pytest.Item) -> bool:
+        is_quick = not any(NEEDS[name].full for name in needs_of(item))
+        if config.getoption('full'):
+            return True
+        if config.getoption('rest'):
+            return not is_quick
+        return is_quick or item.path.resolve() in named_files
+
+    kept: list[pytest.Item] = []
+    dropped: list[pytest.Item] = []
     for item in items:
-        beyond_quick = any(NEEDS[name].full for name in needs_of(item))
-        (kept if beyond_quick == rest or config.getoption('full') else dropped).append(item)
+        (kept if is_wanted(item) else dropped).append(item)
     items[:] = kept
     config.hook.pytest_deselected(items=dropped)
 
@@ -44,7 +56,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         pytest.skip(reason)
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    names_a_folder = any((config.invocation_params.dir / name).is_dir() for name in config.args)
+    if names_a_folder and not config.getoption('full') and not config.getoption('rest'):
+        terminalreporter.line('Tests that need packages, root or minutes were left out; name them, or add --full.')
     skipped = terminalreporter.stats.get('skipped', ())
     reasons = Counter(line for report in skipped for line in report.longrepr[2].removeprefix('Skipped: ').splitlines())
     if reasons:
