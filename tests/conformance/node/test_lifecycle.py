@@ -69,16 +69,17 @@ async def test_a_container_reports_its_termination_message(
 @together
 async def test_restart_policies_lead_to_their_phases(world: World, policy: str, phase: str, restarts: int) -> None:
     mounts = {'volumeMounts': [{'name': 'v', 'mountPath': '/restart-count'}]}
-    script = (  # fails once; under Always it then runs on after a second failure
+    script = (  # the first run fails, the second succeeds, and the third goes on
         'n=$(cat /restart-count/n 2>/dev/null || echo 0); echo $((n+1)) > /restart-count/n; '
-        f'[ {policy} = Always ] && [ $n -ge 1 ] && exec sleep 1000; [ $n -ge 1 ] && exit 0; exit 1'
+        'case $n in 0) exit 1;; 1) exit 0;; *) exec sleep 1000;; esac'
     )
     volumes = [{'name': 'v', 'emptyDir': {'medium': 'Memory'}}]
     await world.create('p', 'sh', '-c', script, container=mounts, volumes=volumes, restartPolicy=policy)
-    wanted = min(restarts, 1)
-    pod = await world.until('p', lambda p: p['status'].get('phase') == phase and first(p)['restartCount'] >= wanted)
-    assert first(pod)['restartCount'] == wanted
-    assert first(await world.running('p'))['ready'] is True if policy == 'Always' else not first(pod)['ready']
+    pod = await world.until('p', lambda p: p['status'].get('phase') == phase and first(p)['restartCount'] >= restarts)
+    if phase == 'Running':
+        pod = await world.until('p', lambda p: first(p)['ready'])
+    assert first(pod)['restartCount'] == restarts
+    assert first(pod)['ready'] is (phase == 'Running')
 
 
 @conformance(

@@ -58,9 +58,11 @@ def test_a_claim_with_a_source_keeps_the_namespace_of_a_new_one_for_validation_t
 async def test_a_write_of_the_status_of_an_api_service_keeps_its_labels(api: Any) -> None:
     path = '/apis/apiregistration.k8s.io/v1/apiservices'
     spec = {'group': 'a.example', 'version': 'v1', 'groupPriorityMinimum': 1, 'versionPriority': 1}
-    await api.post(path, {'metadata': {'name': 'v1.a.example'}, 'spec': spec})
-    written = await api.patch(f'{path}/v1.a.example/status', {'metadata': {'labels': {'a': 'b'}}})
-    assert 'labels' not in written.json['metadata']
+    created = await api.post(path, {'metadata': {'name': 'v1.a.example', 'labels': {'a': 'kept'}}, 'spec': spec})
+    assert created.status == 201, created.text
+    written = await api.patch(f'{path}/v1.a.example/status', {'metadata': {'labels': {'a': 'changed', 'b': 'new'}}})
+    assert written.status == 200, written.text
+    assert written.json['metadata']['labels'] == {'a': 'kept'}
 
 
 def test_a_replica_set_keeps_the_template_of_a_deployment_that_is_older_than_the_gate() -> None:
