@@ -1,4 +1,4 @@
-"""A data directory of release 0.2.0 moves from Kubernetes 1.33 to the newest release, with real processes."""
+"""Clusters of earlier releases under this one, with real processes."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ import sys
 
 import pytest
 
+from kcore import __version__
 from kcore.features.gates import DEFAULT
-from tests.e2e.conftest import ROOT
+from tests.support.releases import check_out
+from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300), pytest.mark.needs('history', 'minutes')]
 
@@ -34,17 +36,34 @@ def running(cluster):
     ]
 
 
-def test_an_old_directory_keeps_its_release_until_it_is_moved_while_its_pods_run(new_cluster, tmp_path):
-    old = tmp_path / 'old'
-    old.mkdir()
-    archive = subprocess.run(['git', '-C', ROOT, 'archive', '7e61afc', 'k*'], capture_output=True, check=True)
-    subprocess.run(['tar', '-xC', old], input=archive.stdout, check=True)
-    cluster = new_cluster()
-    where = ('--data-dir', str(cluster.data))
-    start = ('up', *where, f'--port-base={cluster.port_base}', '--stores=1', '--nodes=1')
-    subprocess.run([sys.executable, '-m', 'kctl', 'cluster', *start], cwd=old, env=cluster.environment, check=True)
+def start_with_a_deployment(cluster, release, folder):
+    check_out(release, folder)
+    start = ('up', f'--data-dir={cluster.data}', f'--port-base={cluster.port_base}', '--stores=1', '--nodes=1')
+    subprocess.run([sys.executable, '-m', 'kctl', 'cluster', *start], cwd=folder, env=cluster.environment, check=True)
     cluster.kctl('apply', '-f', '-', stdin=json.dumps(WEB))
     cluster.kctl('rollout', 'status', 'deployment/web')
+
+
+def test_a_running_cluster_of_0_2_1_is_restarted_with_this_release_and_keeps_its_objects(new_cluster, tmp_path):
+    def node_version():
+        return cluster.get('node/node-1')['status']['nodeInfo']['kubeletVersion'].partition('-kubeling.')[2]
+
+    cluster = new_cluster()
+    start_with_a_deployment(cluster, '0.2.1', tmp_path / 'old')
+    assert node_version() == '0.2.1'
+    before = [uid for uid, _ in running(cluster)]
+    cluster.down()
+
+    cluster.up()
+    cluster.kctl('rollout', 'status', 'deployment/web')
+    assert [uid for uid, _ in running(cluster)] == before
+    until_sync(node_version, lambda version: version == __version__)
+
+
+def test_an_old_directory_keeps_its_release_until_it_is_moved_while_its_pods_run(new_cluster, tmp_path):
+    cluster = new_cluster()
+    where = ('--data-dir', str(cluster.data))
+    start_with_a_deployment(cluster, '0.2.0', tmp_path / 'old')
     cluster.down()
 
     cluster.up()

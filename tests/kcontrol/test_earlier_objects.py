@@ -17,9 +17,10 @@ from kcore.env import Env
 from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import DEPLOYMENTS
 from kctl.testing import Cluster
+from tests.support.releases import COMMITS
 
 FILES = Path(__file__).parent.parent / 'golden' / 'objects'
-STORED = {name: orjson.loads(gzip.decompress((FILES / f'{name}.json.gz').read_bytes())) for name in ('0.1.0', '0.2.0')}
+STORED = {name: orjson.loads(gzip.decompress((FILES / f'{name}.json.gz').read_bytes())) for name in COMMITS}
 MANIFESTS = [m for m in yaml.safe_load((FILES / 'manifests.yaml').read_text()) if m['kind'] != 'Lease']
 KINDS = ('Pod', 'Deployment', 'ReplicaSet', 'StatefulSet', 'DaemonSet', 'ControllerRevision', 'Job')
 WORKLOADS = ('deployment/web', 'statefulset/db', 'daemonset/agent')
@@ -55,8 +56,8 @@ async def now_running(cluster: Cluster) -> dict[str, tuple]:
 @pytest.mark.kubeling
 @pytest.mark.parametrize(
     ('release', 'keep', 'kubernetes'),
-    [('0.1.0', False, '1.33'), ('0.2.0', False, '1.37'), ('0.2.0', True, '1.33')],
-    ids=['0.1.0', '0.2.0 on one machine', '0.2.0 on several machines'],
+    [('0.1.0', False, '1.33'), ('0.2.0', False, '1.37'), ('0.2.0', True, '1.33'), ('0.2.1', False, '1.37')],
+    ids=['0.1.0', '0.2.0 on one machine', '0.2.0 on several machines', '0.2.1'],
 )
 async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(release, keep, kubernetes):
     async with Cluster(nodes=1, kubernetes=kubernetes, settings={'api': {'keep_stored_templates': keep}}) as cluster:

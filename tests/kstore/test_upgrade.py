@@ -21,12 +21,10 @@ from kstore.engine.layers import Table
 from kstore.errors import Refused, StoreError
 from kstore.model import Do
 from kstore.ops import backup
-from scripts.imports import ROOT
 from tests.kstore.conftest import LocalStores
 from tests.kstore.test_damage import overwrite
+from tests.support.releases import COMMITS, check_out
 from tests.support.waiting import until
-
-RELEASES = {'0.1.0': '7cb9d41', '0.2.0': '7e61afc'}
 
 
 class Mixed(LocalStores):
@@ -35,8 +33,7 @@ class Mixed(LocalStores):
     def __init__(self, env: Env, directory: Path, members: int, release: str) -> None:
         super().__init__(env, directory, members)
         self._old: dict[int, subprocess.Popen[bytes]] = {}
-        archive = ['git', '-C', ROOT, 'archive', RELEASES[release], 'kcore', 'kstore']
-        subprocess.run(['tar', '-xC', directory], input=subprocess.check_output(archive), check=True)
+        check_out(release, directory, 'kcore', 'kstore')
 
     def old(self, *argv: object, **options: Any) -> subprocess.Popen[bytes]:
         return subprocess.Popen([sys.executable, '-m', 'kstore', *map(str, argv)], cwd=self.directory, **options)
@@ -86,8 +83,8 @@ async def flushed(client: Any) -> None:
 
 
 @pytest.mark.needs('history')
-@pytest.mark.parametrize('release', RELEASES)
-async def test_data_of_an_earlier_release_open_whole_and_it_refuses_them_afterwards(
+@pytest.mark.parametrize('release', COMMITS)
+async def test_data_of_an_earlier_release_open_whole_and_it_refuses_them_if_they_were_converted(
     env: Env, tmp_path: Path, release: str
 ):
     async with mixed(env, tmp_path, 1, release) as store:
@@ -108,8 +105,9 @@ async def test_data_of_an_earlier_release_open_whole_and_it_refuses_them_afterwa
         assert (await client.lease_ttl(lease)).keys == [b'/big']
         await client.put(b'/new', b'1')
         await store.kill(1)
-        refusing = store.start_old(1, stderr=subprocess.PIPE)
-        assert b'only releases after 0.2.0 can read' in (await asyncio.to_thread(refusing.communicate))[1]
+        if release in ('0.1.0', '0.2.0'):
+            refusing = store.start_old(1, stderr=subprocess.PIPE)
+            assert b'only releases after 0.2.0 can read' in (await asyncio.to_thread(refusing.communicate))[1]
         await store.start(1)
         assert (await client.range(b'/', b'0')).count == 5
 

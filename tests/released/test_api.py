@@ -1,4 +1,4 @@
-"""The package `kubeling`: its reference page, its record, and the page's examples."""
+"""The package `kubeling`: its reference page, and the page's examples."""
 
 from __future__ import annotations
 
@@ -28,12 +28,10 @@ def example(module: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize('name', MODULES)
-def test_the_page_and_the_record_have_exactly_the_names_of_a_module(name: str) -> None:
+def test_the_page_has_exactly_the_names_of_a_module(name: str) -> None:
     module = importlib.import_module(f'kubeling.{name}')
     first_cells = ' '.join(re.findall(r'(?m)^\| (`.*?) \|', section(name)))
     assert sorted(re.findall(r'`(\w+)`', first_cells)) == sorted(module.__all__)
-    record = Path(__file__).with_name(f'{kubeling.__version__}.txt').read_text()
-    assert set(re.findall(rf'(?m)^kubeling\.{name}:(\w+)', record)) == set(module.__all__)
     assert getattr(kubeling, name) is module
 
 

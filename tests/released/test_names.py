@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import inspect
 import pkgutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from itertools import takewhile
 from pathlib import Path
@@ -11,9 +13,13 @@ from typing import Any
 
 import pytest
 
+from kcore import __version__
+from scripts.imports import ROOT
 from tests.sim.kstore.store_world import StoreWorld
+from tests.support.releases import COMMITS, check_out
 
-RECORDS = sorted(Path(__file__).parent.glob('*.txt'))
+FOLDER = Path(__file__).parent
+RECORDS = sorted(FOLDER.glob('*.txt'))
 
 
 def breaks(value: Any, recorded: str) -> Iterator[str]:
@@ -55,6 +61,17 @@ def test_every_released_name_imports_and_accepts_its_released_calls(record: Path
         if is_callable:
             broken += [f'{line}: {reason}' for reason in breaks(value, recorded)]
     assert not broken, '\n'.join(broken)
+
+
+@pytest.mark.needs('history')
+def test_the_record_of_the_newest_release_has_exactly_its_names_and_parameters(tmp_path: Path) -> None:
+    """A tree whose version is no development version is itself the newest release."""
+    release, tree = __version__, ROOT
+    if '.dev' in __version__:
+        release, tree = list(COMMITS)[-1], tmp_path
+        check_out(release, tree)
+    names = subprocess.check_output([sys.executable, FOLDER / 'surface.py'], cwd=tree, text=True)
+    assert names.splitlines() == (FOLDER / f'{release}.txt').read_text().splitlines()
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,17 @@
+"""The code of Kubeling's earlier releases, from Git's history. A test that uses it has `needs('history')`."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+from scripts.imports import ROOT
+
+COMMITS = {'0.1.0': '7cb9d41', '0.2.0': '7e61afc', '0.2.1': '5ae80fc9'}
+
+
+def check_out(release: str, directory: Path, *packages: str) -> None:
+    """Write the named packages of a release into a directory, or all its packages."""
+    archive = subprocess.check_output(['git', '-C', ROOT, 'archive', COMMITS[release], *(packages or ['k*'])])
+    directory.mkdir(exist_ok=True)
+    subprocess.run(['tar', '-xC', directory], input=archive, check=True)
