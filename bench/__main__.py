@@ -18,6 +18,7 @@ from bench.beside import busy_loops
 from bench.common import CannotRun, Settings, Side, etcds, kstore_as_etcd
 from bench.contents import TABLES
 from kcore import log
+from scripts.lab import guard
 
 NAMES = (
     'control-plane',
@@ -124,6 +125,7 @@ def write_plot(settings: Settings, path: Path, beside: int) -> None:
 
 def main() -> int:
     args = parse()
+    guard.begin('bench')
     log.setup('bench', level='error')
     peers = etcds() if args.vs == 'etcd' or args.plot else ()
     if args.vs == 'etcd' and not peers:

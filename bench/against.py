@@ -14,6 +14,7 @@ from pathlib import Path
 from bench import put
 from bench.common import Target, cpu_s, kstore
 from kcore import log
+from scripts.lab import guard
 
 CLIENTS = (1, 100, 1000)
 STARTS = 3
@@ -53,6 +54,7 @@ def main() -> None:
         parser.error(f'{args.checkout} is no checkout of Kubeling')
     if min(*args.clients, args.rounds, args.seconds) <= 0:
         parser.error('--clients, --rounds and --seconds take positive numbers')
+    guard.begin('bench')
     log.setup('bench', level='error')
     for clients in args.clients:
         rounds = ratios(args.checkout, clients, args.rounds, args.seconds)

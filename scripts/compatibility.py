@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import concurrent.futures
 import contextlib
+import functools
 import json
 import os
 import shutil
@@ -25,6 +26,7 @@ from scripts.compatibility_run import kopf
 from scripts.compatibility_run.checks import CLIENTS, KNOWN_MISSING, SETUP, VERBS
 from scripts.compatibility_run.programs import FOLDER, PROGRAMS, Program
 from scripts.compatibility_run.streams import STREAM_CLIENTS, STREAM_VERBS
+from scripts.lab import guard
 from scripts.lab.localcluster import cluster
 from tests.support.kubectl import KUBECTL
 from tests.support.ports import free_port
@@ -45,6 +47,14 @@ class Outcome:
     passed: bool | None
     """Whether the check passed; None if it was not run."""
     said: str
+
+    def __post_init__(self) -> None:
+        if not guard.stopped():  # a signal deletes the namespaces of the running checks, which then fail
+            FINISHED.append(self)
+
+
+FINISHED: list[Outcome] = []
+"""Every outcome so far, of all threads."""
 
 
 Found = tuple[list[Outcome], list[Outcome], list[Outcome], list[Outcome]]
@@ -85,8 +95,10 @@ def check_environment(namespace: str, kubeconfig: str, kubectl: str, **more: str
         env = {**os.environ, 'KUBECONFIG': kubeconfig, 'HOME': home, 'NS': namespace, 'KUBECTL': kubectl,
                'K': f'{kubectl} -n {namespace}', 'PYTHON': sys.executable, 'KUBECTL_KUBERC': 'false',
                **more}  # fmt: skip
-        yield env
-        shell('$KUBECTL delete namespace $NS --wait=false', env)
+        delete = functools.partial(shell, '$KUBECTL delete namespace $NS --wait=false --request-timeout=10s', env)
+        with guard.on_stop(delete):
+            yield env
+        delete()
 
 
 def run_kubectl(version: str, kubeconfig: str, only: str) -> list[Outcome]:
@@ -204,10 +216,21 @@ def main() -> int:
     parser.add_argument('--only', default='', help='checks whose name contains this')
     parser.add_argument('--write', action='store_true', help='write docs/compatibility.md')
     given = parser.parse_args()
-    if given.kubeconfig is None:
-        with cluster() as data:
-            return check(f'{data}/kubeconfig', given)
-    return check(given.kubeconfig, given)
+    guard.begin('compatibility')
+    with guard.on_stop(lambda: summarize(FINISHED)):
+        if given.kubeconfig is None:
+            with cluster() as data:
+                return check(f'{data}/kubeconfig', given)
+        return check(given.kubeconfig, given)
+
+
+def summarize(outcomes: Sequence[Outcome]) -> None:
+    for outcome in outcomes:
+        if not outcome.passed:
+            how = 'FAIL' if outcome.passed is False else 'SKIP'
+            print(f'{how} {outcome.subject} {outcome.check}: {outcome.said}')
+    summary = f'{sum(o.passed is True for o in outcomes)} of {len(outcomes)} passed'
+    print(f'partial: {summary}' if guard.stopped() else summary)
 
 
 def check(kubeconfig: str, given: argparse.Namespace) -> int:
@@ -219,11 +242,7 @@ def check(kubeconfig: str, given: argparse.Namespace) -> int:
     examples = run_examples(kubeconfig, given.only)
     programs = [run_program(program, kubeconfig) for program in PROGRAMS if given.only in program.name]
     outcomes = (*verbs, *clients, *examples, *programs)
-    for outcome in outcomes:
-        if not outcome.passed:
-            how = 'FAIL' if outcome.passed is False else 'SKIP'
-            print(f'{how} {outcome.subject} {outcome.check}: {outcome.said}')
-    print(f'{sum(o.passed is True for o in outcomes)} of {len(outcomes)} passed')
+    summarize(outcomes)
     if given.write:
         kept = ''.join(REPORT.read_text().partition(f'\n{KEPT}')[1:])
         REPORT.write_text(report((verbs, clients, examples, programs), versions) + kept)

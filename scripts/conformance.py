@@ -27,6 +27,8 @@ from pathlib import Path
 
 import pytest
 
+from scripts.lab import guard
+
 ROOT = Path(__file__).resolve().parent.parent
 NAMES = ROOT / 'tests' / 'conformance' / 'names.tsv'
 REPORT = ROOT / 'docs' / 'conformance.md'
@@ -211,6 +213,8 @@ def main() -> int:
     parser.add_argument('--check', action='store_true')
     parser.add_argument('--runtime', choices=['oci'])
     args = parser.parse_args()
+    if args.runtime:
+        guard.begin('conformance')
     failed = bool(args.runtime) and not run_with_images()
     found, stray = matched()
     for mark in stray:

@@ -22,6 +22,7 @@ from kcore.meta.objects import Obj
 from kctl.api import manifests
 from kctl.api.manifests import Manifest
 from kctl.errors import CliError
+from scripts.lab import guard
 
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
 CREATED = (DEFINITION, ('v1', 'Namespace'), ('v1', 'ServiceAccount'), ('scheduling.k8s.io/v1', 'PriorityClass'),
@@ -121,6 +122,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description='Say which manifests the API server refuses, and why.')
     parser.add_argument('paths', nargs='+', type=Path, metavar='DIRECTORY-OR-FILE')
     args = parser.parse_args()
+    guard.begin('corpus')
     count: Counter[str] = Counter()
 
     def refused(source: str, why: str) -> None:

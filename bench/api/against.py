@@ -19,6 +19,7 @@ import uvloop
 
 from bench.api import ACCOUNTS, watches
 from bench.api.harness import PODS, Connection, Server, connected, create_all, pod, request, serving
+from scripts.lab import guard
 
 WATCHERS = 100
 STEP = 5
@@ -79,6 +80,7 @@ def main() -> None:
         parser.error(f'{args.checkout} is no checkout of Kubeling')
     if args.rounds < 1 or args.requests < 4:
         parser.error('--rounds must be at least 1, and --requests at least 4')
+    guard.begin('bench')
     pairs = defaultdict(list)
     for _ in range(STARTS):
         with (

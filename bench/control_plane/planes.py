@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import signal
 import subprocess
 import tempfile
 import time
@@ -130,7 +129,6 @@ class Upstream:
     def start(self) -> Iterator[Plane]:
         """Run it at its fastest: no TLS to etcd, no election, and controllers without rate limits or RBAC."""
         with tempfile.TemporaryDirectory(prefix='bench-') as folder, contextlib.ExitStack() as stack:
-            stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
             side = sides.Side('kubernetes', Path(folder), stack, self.folder)
             side.gates, began = self.gates, now()
             sides.start_api_server(side, _start_etcd(side), '--profiling=false')

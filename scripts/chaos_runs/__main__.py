@@ -12,7 +12,8 @@ acknowledged write exactly once, and the watcher must have seen exactly what is 
 the simulation (gets, puts, transactions, leases, watches), and its checkers judge their history.
 
 The exit code is 0 if all is well, and 2 if the cluster did not come up or back. It is 1 if anything was lost, wrong,
-duplicated, missed or has no explanation, or if a sound member ended by itself.
+duplicated, missed or has no explanation, or if a sound member ended by itself. A signal ends the faults early; the run
+so far is judged, and the exit code is 128 plus the signal's number.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import math
 import random
 import sys
 import tempfile
@@ -27,16 +29,23 @@ from pathlib import Path
 
 from kcore import log, tasks
 from kcore.env import Env
+from kctl.errors import Refused, Unreachable
 from kstore.client import StoreClient
 from kstore.errors import StoreError
+from scripts.chaos_runs import clock, kubernetes, machines
 from scripts.chaos_runs import cluster as chaos_cluster
-from scripts.chaos_runs import kubernetes, machines
-from scripts.chaos_runs.deck import NoSuchFault, summary
+from scripts.chaos_runs.deck import NoSuchFault
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.history import Witness
 from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
+from scripts.chaos_runs.report import Report
 from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Died
 from scripts.comparison.sides import SetupError
+from scripts.lab import guard, progress
+from scripts.lab.machines import LabError
+
+STORES_MAX = 25
+WRITERS_MAX = 1000
 
 
 async def settle(cluster: Cluster, record: Record) -> list[State]:
@@ -51,13 +60,14 @@ async def settle(cluster: Cluster, record: Record) -> list[State]:
     return states
 
 
-async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
-    """Run the faults and print the figures. Returns whether all is well."""
+async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
+    """Run the faults, and judge what the clients saw."""
     cluster, record, until = Cluster(env, directory, args.stores, args.flag or ()), Record(), asyncio.Event()
     clients = [StoreClient(cluster.endpoints, env, deadline_s=20.0) for _ in range(args.writers + 2)]
     witness = Witness(cluster.endpoints, env, random.Random(args.seed + 1))
     torment = Torment(cluster, record, random.Random(args.seed), args.only)
     workers: list[asyncio.Task[None]] = []
+    stack = contextlib.ExitStack()
     try:
         await cluster.prepare()
         for member in cluster.members:
@@ -66,13 +76,16 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
             await client.start()
         await clients[0].put(b'/chaos-start', b'')
         record.started = record.last_ack = asyncio.get_running_loop().time()
-        record.say(f'{args.stores} members serve; breaking things for {args.seconds} s')
         work = [write(clients[i], f'w{i}', record, until) for i in range(args.writers)]
         work += [count(clients[-2], record, until), torment.run(lambda: clients[0].endpoint, until)]
         workers = [tasks.start_detached('chaos', job) for job in (*work, follow(clients[-1], record))]
+        for worker in workers:
+            worker.add_done_callback(lambda _: until.set())  # before its time, only an error ends one
         await witness.start(args.seconds)
-        await asyncio.wait(workers, timeout=args.seconds, return_when=asyncio.FIRST_EXCEPTION)
-        until.set()
+        stack.enter_context(clock.breaking_until(until, args.seconds))
+        record.say(f'{args.stores} members serve; breaking things for {args.seconds:g} s')
+        await until.wait()
+        clock.judging()
         await asyncio.gather(*workers[:-1])
         record.say('comparing all members')
         states, watcher = await settle(cluster, record), workers[-1]
@@ -89,76 +102,101 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
         for client in clients:
             await client.close()
         await cluster.close()
+        stack.close()
     figures = judge(record, states) | {'unexplained': int(bool(violation)), 'died by itself': len(cluster.deaths)}
-    print(*(f'{name} {figure}' for name, figure in figures.items()), sep='\n')
-    print(summary(torment.struck))
-    print(f'unsynced bytes at power cuts {torment.unsynced_bytes}\nmembers replaced {cluster.replaced}')
-    print(f'operations in one order {len(witness.history.operations)}')
-    print(
-        f'longest write unavailability {record.longest_gap_s:.2f} s',
-        *filter(None, (violation, *cluster.deaths)),
-        sep='\n',
-    )
-    return bool(figures.pop('acknowledged')) and not any(figures.values())
+    acknowledged = figures.pop('acknowledged')
+    notes = {
+        'unsynced bytes at power cuts': torment.unsynced_bytes,
+        'members replaced': cluster.replaced,
+        'operations in one order': len(witness.history.operations),
+        'longest write unavailability': f'{record.longest_gap_s:.2f} s',
+    }
+    problems = [violation, *cluster.deaths, '' if acknowledged else 'no write was acknowledged']
+    return Report({'acknowledged': acknowledged}, figures, torment.struck, notes, list(filter(None, problems)))
 
 
-def break_store(args: argparse.Namespace, directory: Path) -> int:
-    code, run = 2, kubernetes.drive if args.kubernetes else drive
+def break_store(args: argparse.Namespace, directory: Path) -> Report:
+    """Raises Died, SetupError."""
+    run = kubernetes.drive if args.kubernetes else drive
+    failure: BaseException
     try:
-        code = int(not asyncio.run(run(args, Env.real(args.seed), directory)))
-    except* Died as e:
-        code = 1
-        print(tasks.leaves(e)[0])
-    except* SetupError as e:
-        print(f'chaos: {tasks.leaves(e)[0]}', file=sys.stderr)
+        return asyncio.run(run(args, Env.real(args.seed), directory))
+    except* (Died, SetupError) as e:
+        failure = tasks.leaves(e)[0]
     except* (StoreError, TimeoutError) as e:
-        print(f'chaos: the cluster did not answer: {tasks.leaves(e)[0]!r}', file=sys.stderr)
-        for path in sorted(directory.glob('*.log')):
-            print(f'--- {path.name}\n{path.read_text()[-2000:]}', file=sys.stderr)
-    return code
+        logs = [f'--- {path.name}\n{path.read_text()[-2000:]}' for path in sorted(directory.glob('*.log'))]
+        failure = SetupError('\n'.join([f'the cluster did not answer: {tasks.leaves(e)[0]!r}', *logs]))
+    raise failure
 
 
-def main() -> int:
+def break_things(args: argparse.Namespace) -> Report:
+    directory = (args.data_dir or Path(tempfile.mkdtemp(prefix='chaos-'))).resolve()
+    if args.machines:
+        return machines.run(directory, args.machines, args.seconds, args.seed)
+    if args.cluster:
+        return chaos_cluster.run(directory, args.stores, args.seconds, args.seed, args.only)
+    return break_store(args, directory)
+
+
+def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog='chaos', description=(__doc__ or '').splitlines()[0])
-    parser.add_argument('--seconds', type=float, default=120.0)
-    parser.add_argument('--minutes', type=float, help='instead of --seconds')
-    parser.add_argument('--seed', type=int, default=random.SystemRandom().randrange(1 << 31))
-    parser.add_argument('--stores', type=int, default=3)
+    add = parser.add_argument
+    add('--seconds', type=float, default=120.0, help='how long things are broken (120)')
+    add('--minutes', type=float, help='instead of --seconds')
+    add('--seed', type=int, default=random.SystemRandom().randrange(1 << 31), help='repeat the faults of a run')
+    add('--stores', type=int, default=3, help='members of the store (3)')
     whole = parser.add_mutually_exclusive_group()
     whole.add_argument('--machines', type=int, choices=(3, 5), help='servers in network namespaces; needs root')
     whole.add_argument('--cluster', action='store_true', help='a whole cluster on a file system of its own; needs root')
     whole.add_argument('--kubernetes', action='store_true', help='the real kube-apiserver and its controllers write')
-    parser.add_argument('--bin', type=Path, metavar='DIR', help='where kube-apiserver is; default: the PATH')
-    parser.add_argument('--only', default='', metavar='WORD', help='the faults whose name contains this')
-    parser.add_argument('--writers', type=int, default=4)
-    parser.add_argument('--data-dir', type=Path, help="keep the members' data and logs here (must be empty)")
-    parser.add_argument('--flag', action='append', help='passed to every member, for example --flag=--tick-ms=10')
+    add('--bin', type=Path, metavar='DIR', help='where kube-apiserver is; default: the PATH')
+    add('--only', default='', metavar='WORD', help='the faults whose name contains this')
+    add('--writers', type=int, default=4, help='clients that write all the time (4)')
+    add('--data-dir', type=Path, metavar='DIR', help="keep the members' data and logs here (must be empty)")
+    add('--flag', action='append', help='passed to every member, for example --flag=--tick-ms=10')
     args = parser.parse_args()
     if args.minutes is not None:
         args.seconds = args.minutes * 60
+    if not 0 <= args.seconds < math.inf:
+        parser.error('--seconds and --minutes take a number that is not negative')
+    if not (1 <= args.stores <= STORES_MAX and 0 <= args.writers <= WRITERS_MAX):
+        parser.error(f'--stores takes 1 to {STORES_MAX}, and --writers 0 to {WRITERS_MAX}')
     if args.machines and args.only:
         parser.error('--machines has no choice of faults')
     if args.bin and not args.kubernetes:
         parser.error('--bin needs --kubernetes')
-    log.setup('chaos', level='error')
-    with contextlib.ExitStack() as stack:
-        directory = args.data_dir or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='chaos-')))
-        directory.mkdir(parents=True, exist_ok=True)
-        directory = directory.resolve()
+    if args.data_dir:
         try:
-            if args.machines:
-                code = machines.run(directory, args.machines, args.seconds, args.seed)
-            elif args.cluster:
-                code = chaos_cluster.run(directory, args.stores, args.seconds, args.seed, args.only)
-            else:
-                code = break_store(args, directory)
-        except NoSuchFault as e:
-            parser.error(str(e))
-        except KeyboardInterrupt:
-            print('chaos: interrupted, so nothing was judged', file=sys.stderr)
-            return 130
-    print(f'FAILED; again with --seed {args.seed}' if code else f'clean (seed {args.seed})')
-    return code
+            args.data_dir.mkdir(parents=True, exist_ok=True)
+            if any(args.data_dir.iterdir()):
+                parser.error(f'--data-dir: {args.data_dir} is not empty')
+        except OSError as e:
+            parser.error(f'--data-dir: {args.data_dir}: {e.strerror}')
+    return args
+
+
+def main() -> int:
+    args = parse()
+    guard.begin('chaos')
+    log.setup('chaos', level='error')
+    failed = f'FAILED; again with --seed {args.seed}'
+    try:
+        with guard.on_stop(lambda: print(f'partial: not judged to the end (seed {args.seed})')), progress.shown():
+            report = break_things(args)
+    except NoSuchFault as e:
+        print(f'chaos: {e}', file=sys.stderr)
+        return 2
+    except Died as e:
+        print(e, failed, sep='\n')
+        return 1
+    except (SetupError, LabError, Refused, Unreachable) as e:
+        print(f'chaos: {e}', file=sys.stderr)
+        print(failed)
+        return 2
+    report.show()
+    verdict = f'clean (seed {args.seed})' if report.is_clean else failed
+    print(f'partial: {verdict}' if guard.stopped() else verdict)
+    return int(not report.is_clean)
 
 
 if __name__ == '__main__':

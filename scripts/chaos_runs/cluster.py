@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import random
 import shutil
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -22,12 +21,13 @@ import psutil
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.api.http import Http
-from kctl.errors import Refused, Unreachable
-from scripts.chaos_runs import bits
+from scripts.chaos_runs import bits, clock
 from scripts.chaos_runs.contents import CANARY, KEEPER, REGISTRY_PORT, Contents, image
-from scripts.chaos_runs.deck import deal, summary
+from scripts.chaos_runs.deck import deal
 from scripts.chaos_runs.disk import Disk
 from scripts.chaos_runs.machines import meanwhile
+from scripts.chaos_runs.report import Report
+from scripts.lab import guard
 from scripts.lab.machines import Lab, LabError, Machine, unavailable
 from tests.registry.server import RegistryServer
 
@@ -47,6 +47,7 @@ FILES = {
 CLOCKS = ('-400d', '-2d', '+2d', '+400d')
 FAKETIME = ('env', 'FAKETIME_DONT_FAKE_MONOTONIC=1', 'FAKETIME_FORCE_MONOTONIC_FIX=0', 'faketime', '-m', '-f')
 """The command prefix for a wrong clock. Without the second variable, Python's threads spin while they wait."""
+NODES = ('node-1', 'node-2')
 WRONG_CLOCK_S = 8.0
 """How long a cluster runs with a wrong clock."""
 
@@ -57,6 +58,8 @@ class Site:
     def __init__(self, machine: Machine, stores: int) -> None:
         self.machine, self.disk, self._stores = machine, Disk(machine), stores
         self._data = self.disk.inside / 'cluster'
+        for node in NODES:  # the disk will cover these; the guard finds the nodes' control groups by them
+            (self._data / node).mkdir(parents=True)
         self._environment = {'KUBECONFIG': str(self._data / 'kubeconfig'), 'KUBELING_IMAGE_SOURCES': 'registry'}
         self._image, self._registry = image(), contextlib.ExitStack()
 
@@ -199,26 +202,22 @@ def must(failure: str) -> None:
         raise LabError(failure)
 
 
-def run(directory: Path, stores: int, seconds: float, seed: int, only: str) -> int:
+def run(directory: Path, stores: int, seconds: float, seed: int, only: str) -> Report:
+    """Raises LabError, Refused, Unreachable."""
     rng, struck, began = random.Random(seed), Counter[str](), time.monotonic()
-    try:
-        must(unavailable() or ('' if shutil.which('faketime') else 'wrong clocks need the package faketime'))
-        with Lab(directory) as lab, Site(lab.machine(), stores) as site:
-            trials = Trials(site, rng)
-            deck = deal(trials.faults, only, rng)
-            must(site.up())
-            trials.contents.install()
-            trials.check()
-            while not trials.problems and (not struck or time.monotonic() - began < seconds):
+    must(unavailable() or ('' if shutil.which('faketime') else 'wrong clocks need the package faketime'))
+    with Lab(directory) as lab, Site(lab.machine(), stores) as site:
+        trials = Trials(site, rng)
+        deck = deal(trials.faults, only, rng)
+        must(site.up())
+        trials.contents.install()
+        trials.check()
+        with clock.breaking(max(0.0, began + seconds - time.monotonic())):
+            while not (trials.problems or guard.stopped()) and (not struck or time.monotonic() - began < seconds):
                 fault = next(deck)
                 print(f'{time.monotonic() - began:6.1f}s  {fault}', flush=True)
                 trials.faults[fault]()
                 trials.check()
                 struck[fault] += 1
-    except (LabError, Refused, Unreachable) as e:
-        print(f'chaos: {e}', file=sys.stderr)
-        return 2
-    print(f'acknowledged {len(trials.contents.acknowledged)}\nlost or wrong {len(trials.problems)}')
-    print(summary(struck))
-    print(*trials.problems[:20], sep='\n', end='\n' * bool(trials.problems))
-    return int(bool(trials.problems))
+    work = {'acknowledged': len(trials.contents.acknowledged)}
+    return Report(work, {'lost or wrong': len(trials.problems)}, struck, problems=trials.problems[:20])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections import Counter
 from collections.abc import Iterable, Iterator
 
 
@@ -18,7 +17,3 @@ def deal(kinds: Iterable[str], only: str, rng: random.Random) -> Iterator[str]:
     if not (chosen := [kind for kind in known if only in kind]):
         raise NoSuchFault(f'no fault has {only!r} in its name; there are: {", ".join(known)}')
     return itertools.chain.from_iterable(rng.sample(chosen, len(chosen)) for _ in itertools.count())
-
-
-def summary(struck: Counter[str]) -> str:
-    return f'faults {struck.total()} ({", ".join(f"{kind} {n}" for kind, n in sorted((+struck).items()))})'

@@ -75,6 +75,7 @@ class Witness:
 
     async def judge(self) -> str:
         """Check the recorded history, and return what is wrong; empty if nothing is."""
+        self._work.until = asyncio.get_running_loop().time()  # a signal may have cut the run short
         async with asyncio.timeout(FINISH_S):
             await asyncio.gather(*self._workers)
             last = await self._clients[0].put(b'/end', b'')

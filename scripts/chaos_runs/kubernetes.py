@@ -21,10 +21,11 @@ from kcore import tasks
 from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.model import prefix_end
+from scripts.chaos_runs import clock
 from scripts.chaos_runs.churn import NAMESPACE, Change, Churn
-from scripts.chaos_runs.deck import summary
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.record import Record
+from scripts.chaos_runs.report import Report
 from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster
 from scripts.comparison.sides import Side, start_api_server
 
@@ -111,8 +112,8 @@ async def _states(cluster: Cluster, churn: Churn, truth: list[Change]) -> list[d
     return states
 
 
-async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
-    """Run the faults and print the figures. Returns whether all is well. Raises SetupError."""
+async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
+    """Run the faults, and judge what the API server said. Raises SetupError."""
     cluster = Cluster(env, directory, args.stores, ['--compact-age-s=0', *(args.flag or ())])
     record, until, truth = Record(), asyncio.Event(), list[Change]()
     torment = Torment(cluster, record, random.Random(args.seed), args.only)
@@ -131,12 +132,13 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
         await churn.prepare()
         followers.append(tasks.start(group, 'watch', churn.watch()))
         record.started = record.last_ack = asyncio.get_running_loop().time()
-        record.say(f'Kubernetes runs on {args.stores} members; breaking things for {args.seconds} s')
+        stack.enter_context(clock.breaking_until(until, args.seconds))
+        record.say(f'Kubernetes runs on {args.stores} members; breaking things for {args.seconds:g} s')
         work = [churn.write(f'w{n}') for n in range(args.writers)]
         work += [churn.deploy(), torment.run(lambda: store.endpoint, until)]
         workers = [tasks.start(group, 'chaos', job) for job in work]
-        await asyncio.sleep(args.seconds)
-        until.set()
+        await until.wait()
+        clock.judging()
         await asyncio.wait(workers)
         record.say('comparing the API server and all members')
         figures = judge(churn, truth, await _states(cluster, churn, truth))
@@ -145,11 +147,14 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> bool:
         log = ''.join(path.read_text(errors='replace') for path in sorted(side.folder.glob('*.log')))
     expected, others = store_errors('\n'.join([log, *churn.errors]))
     figures |= {'errors that etcd would not cause': len(others), 'died by itself': len(cluster.deaths)}
-    print(f'acknowledged {len(churn.written) + len(churn.deleted)}\nrollouts {churn.rollouts}')
-    print(f'watch events {sum(len(watch.seen) for watch in churn.watches)}, in {len(churn.watches)} watches')
-    print(*(f'{name} {figure}' for name, figure in figures.items()), summary(torment.struck), sep='\n')
-    print('errors that etcd causes too:', ', '.join(f'{kind} {n}' for kind, n in expected.most_common()) or 'none')
-    print(f'members replaced {cluster.replaced}\nlongest write unavailability {record.longest_gap_s:.2f} s')
-    for line in (*others[:10], *cluster.deaths):
-        print(line)
-    return not any(figures.values())
+    done = {
+        'acknowledged': len(churn.written) + len(churn.deleted),
+        'rollouts': churn.rollouts,
+        'watch events': f'{sum(len(watch.seen) for watch in churn.watches)}, in {len(churn.watches)} watches',
+    }
+    notes = {
+        'errors that etcd causes too:': ', '.join(f'{kind} {n}' for kind, n in expected.most_common()) or 'none',
+        'members replaced': cluster.replaced,
+        'longest write unavailability': f'{record.longest_gap_s:.2f} s',
+    }
+    return Report(done, figures, torment.struck, notes, [*others[:10], *cluster.deaths])

@@ -10,14 +10,17 @@ from __future__ import annotations
 import contextlib
 import itertools
 import random
-import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kctl.errors import Refused, Unreachable
+from scripts.chaos_runs import clock
+from scripts.chaos_runs.report import Report
+from scripts.lab import guard
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab, LabError, Machine, unavailable
 
@@ -98,20 +101,20 @@ def failed(cluster: LabCluster, server: Machine, fault: str) -> Iterator[None]:
     until(f'the return of {server}', whole)
 
 
-def run(directory: Path, servers: int, seconds: float, seed: int) -> int:
-    try:
-        if unavailable():
-            raise LabError(unavailable())
-        with Lab(directory) as lab:
-            lost = _torment(LabCluster(lab), servers, seconds, random.Random(seed))
-    except LabError as e:
-        print(f'chaos: {e}', file=sys.stderr)
-        return 2
-    return int(lost > 0)
+def run(directory: Path, servers: int, seconds: float, seed: int) -> Report:
+    """Raises LabError."""
+    if unavailable():
+        raise LabError(unavailable())
+    with Lab(directory) as lab:
+        cluster = LabCluster(lab)
+        machines = cluster.form(servers, 1)
+        with clock.breaking(seconds):
+            return _torment(cluster, machines, seconds, random.Random(seed))
 
 
-def _torment(cluster: LabCluster, count: int, seconds: float, rng: random.Random) -> int:
-    *servers, agent = cluster.form(count, 1)
+def _torment(cluster: LabCluster, machines: list[Machine], seconds: float, rng: random.Random) -> Report:
+    *servers, agent = machines
+    struck = Counter[str]()
     writer, began = Writer(cluster, agent, servers[0]), time.monotonic()
     with meanwhile(writer.run):
         for number, fault in enumerate(itertools.cycle(FAULTS)):
@@ -124,8 +127,9 @@ def _torment(cluster: LabCluster, count: int, seconds: float, rng: random.Random
                 gap_s, writer.longest_gap_s = writer.longest_gap_s, 0.0
             whom = f'{victim}{" (leader)" * (victim is leader)}'
             print(f'{fault}, {whom}: write gap {gap_s:.2f} s, at its return {writer.longest_gap_s:.2f} s', flush=True)
-            if time.monotonic() - began > seconds:
+            struck[fault] += 1
+            if guard.stopped() or time.monotonic() - began > seconds:
                 break
+    clock.judging()
     lost = sum(len(writer.lost(server)) for server in servers)
-    print(f'acknowledged {len(writer.acknowledged)}\nretried {writer.retries}\nlost {lost}')
-    return lost
+    return Report({'acknowledged': len(writer.acknowledged), 'retried': writer.retries}, {'lost': lost}, struck)

@@ -16,6 +16,7 @@ import re
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from kclient.api import Client
@@ -28,6 +29,7 @@ from kctl.local.plan import MANAGER, SCHEDULER
 from scripts.comparison.scenarios import play, stage
 from scripts.comparison.scenarios.metrics import APISERVICES, serving
 from scripts.comparison.sides import START_S, Side, both
+from scripts.lab import guard
 
 PROGRAMS = {'kube-controller-manager': MANAGER, 'kube-scheduler': SCHEDULER}
 AT_ONCE = 4
@@ -43,27 +45,43 @@ _RACES = {
 """The errors of a controller that met an object which another had just changed. They hit controllers at random."""
 
 
+@dataclass
+class Tally:
+    played: int = 0
+    stalled: Counter[tuple[str, str, str]] = field(default_factory=Counter)
+    """The scenarios that did not reach their end, by name, side and reason."""
+
+
 def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser('scripts/twin churn', description=__doc__)
     parser.add_argument('--bin', type=Path, metavar='DIR', help="where upstream's programs are; default: the PATH")
     parser.add_argument('--seconds', type=float, default=600, help='how long scenarios are started (600)')
     parser.add_argument('--short', action='store_true', help='no scenario waits for a timer, and races do not count')
     args = parser.parse_args(arguments)
+    guard.begin('twin')
     chosen = [s for s in play.SCENARIOS if not (s.alone or (args.short and s.slow))]
     random.Random(1).shuffle(chosen)
     with both(args.bin) as sides:
         chosen = [s for s in chosen if s.runs_with(sides[0].gates)]
-        played, stalled = asyncio.run(_churn(sides, chosen, args.seconds))
+        tally = Tally()
+        with guard.on_stop(lambda: _report(sides, tally, short=args.short)):
+            asyncio.run(_churn(sides, chosen, args.seconds, tally))
         for side in sides:
             side.check()
-        there, here = (errors(_log(side)) for side in sides)
+        return _report(sides, tally, short=args.short)
+
+
+def _report(sides: Sequence[Side], tally: Tally, *, short: bool) -> int:
+    """Print the errors and the scenarios that stalled, and return the exit code."""
+    there, here = (errors(_log(side)) for side in sides)
     for kind, lines in here.items():
         print(f'{len(lines)} here, {len(there.get(kind, ()))} there: {lines[0][:600]}')
-    for (name, where, why), count in stalled.items():
+    for (name, where, why), count in tally.stalled.items():
         print(f'{count} x {name} did not reach its end {where}: {why}')
-    new = [kind for kind in here if kind not in there and not (args.short and kind in _RACES)]
-    print(f'{played} scenarios; {len(there)} kinds of error there, {len(here)} here, {len(new)} only here')
-    return int(bool(new) or any(where == 'here' for _, where, _ in stalled))
+    new = [kind for kind in here if kind not in there and not (short and kind in _RACES)]
+    summary = f'{tally.played} scenarios; {len(there)} kinds of error there, {len(here)} here, {len(new)} only here'
+    print(f'partial: {summary}' if guard.stopped() else summary)
+    return int(bool(new) or any(where == 'here' for _, where, _ in tally.stalled))
 
 
 def errors(log: str) -> dict[str, list[str]]:
@@ -76,7 +94,8 @@ def errors(log: str) -> dict[str, list[str]]:
 
 
 def _log(side: Side) -> str:
-    return ''.join((side.folder / f'{name}.log').read_text(errors='replace') for name in PROGRAMS)
+    logs = (side.folder / f'{name}.log' for name in PROGRAMS)
+    return ''.join(log.read_text(errors='replace') for log in logs if log.exists())
 
 
 def _start(side: Side) -> None:
@@ -93,19 +112,19 @@ def _start(side: Side) -> None:
         side.start(name, side.program(name), *flags)
 
 
-async def _churn(
-    sides: Sequence[Side], chosen: Sequence[play.Scenario], seconds: float
-) -> tuple[int, Counter[tuple[str, str, str]]]:
-    """The number of scenarios that were played, and the name, side and reason of those that failed."""
-    env, stalled = Env.real(), Counter[tuple[str, str, str]]()
+async def _churn(sides: Sequence[Side], chosen: Sequence[play.Scenario], seconds: float, tally: Tally) -> None:
+    env = Env.real()
     numbers = itertools.count()
 
     async def work(due: Iterator[int]) -> None:
         for number in due:
             scenario = chosen[number % len(chosen)]
             there, here = await asyncio.gather(*(_play(cluster, scenario, f'twin-{number:03}') for cluster in clusters))
+            tally.played += 1
             if there or here:
-                stalled[scenario.name, ('on either' if here else 'there') if there else 'here', here or there] += 1
+                tally.stalled[
+                    scenario.name, ('on either' if here else 'there') if there else 'here', here or there
+                ] += 1
 
     async with contextlib.AsyncExitStack() as stack:
         clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]
@@ -122,7 +141,6 @@ async def _churn(
         end = time.monotonic() + seconds
         due = itertools.takewhile(lambda _: time.monotonic() < end, numbers)
         await asyncio.gather(*(work(due) for _ in range(AT_ONCE)))
-    return next(numbers) - 1, stalled
 
 
 async def _metrics_are_available(client: Client) -> None:

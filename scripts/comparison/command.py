@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import re
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -20,6 +19,7 @@ from scripts.comparison.runner import Runner
 from scripts.comparison.session import Case
 from scripts.comparison.shapes import Catalog
 from scripts.comparison.values import samples
+from scripts.lab import guard
 
 SHARES = {
     'creates': 0.42,
@@ -101,18 +101,25 @@ def _publish(options: argparse.Namespace, report: Report, release: str, version:
     DOCUMENT.write_text(HEADING.join([start, *sorted([*kept, '\n'.join(lines)])]))
 
 
+def _show(report: Report) -> None:
+    failures = [f'FAILED: {failure}' for failure in report.failures()]
+    ending = ['partial: not all cases were played'] if guard.stopped() else failures
+    print(*report.details(), '', *report.table(), *ending, sep='\n')
+
+
 def main(arguments: list[str]) -> int:
     options = parse(arguments)
+    guard.begin('twin')
     gates = options.feature_gates.split(',')
     with sides.both(options.bin, options.real, release=options.emulate, gates=gates) as (real, ours):
         catalog = Catalog(real.client())
         version = real.client().send(Request('GET', '/version')).body['gitVersion']
         runner = Runner(real, ours, catalog.resources, shrinks=options.shrink)
         chosen = (case for case in _all(options, catalog) if not options.kind or case.kind in options.kind)
-        runner.run(case for case in chosen if re.search(options.case, case.name))
+        with guard.on_stop(lambda: _show(runner.report)):
+            runner.run(case for case in chosen if re.search(options.case, case.name))
     report = runner.report
-    failures = [f'FAILED: {failure}' for failure in report.failures()]
-    sys.stdout.writelines(f'{line}\n' for line in (*report.details(), '', *report.table(), *failures))
+    _show(report)
     if options.write:
         _publish(options, report, real.gates.release, version)
-    return 1 if failures else 0
+    return int(any(report.failures()))

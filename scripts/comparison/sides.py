@@ -8,7 +8,6 @@ import http.client
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -194,7 +193,6 @@ def both(
     To `calibrate` the comparison, a second real server takes the place of ours.
     """
     with contextlib.ExitStack() as stack:
-        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='kubeling-twin-')))
         real, ours = Side('real', folder, stack, programs), Side('ours', folder, stack, programs)
         if existing:

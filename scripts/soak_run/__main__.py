@@ -4,7 +4,7 @@
 
 Workloads are created, scaled, rolled out and deleted all the time, and nodes fail and recover. During the first 40 % of
 the time, the leaders of the store, the controllers and the scheduler, and a simulator, get kill -9 in turn. Memory is
-judged over the second half (see soak_memory.py). At the end the cluster must converge, and a restarted API server must
+judged over the second half (see memory.py). At the end the cluster must converge, and a restarted API server must
 find every acknowledged write in the store. Exit code 0 if all is well, 1 if not, 2 if the cluster did not come up.
 """
 
@@ -16,7 +16,6 @@ import contextlib
 import itertools
 import random
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -33,7 +32,7 @@ from kcore import log, tasks
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.status import kill_component
-from scripts.lab import localcluster
+from scripts.lab import guard, localcluster, progress
 from scripts.soak_run.churn import Churn, Ledger
 from scripts.soak_run.memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, peaks, trend_mb
 
@@ -67,6 +66,9 @@ class Soak:
     async def run(self) -> bool:
         await self._sample()
         await self._churn.begin()
+        progress.restart(steady=True)
+        progress.plan(1, self._seconds - self._elapsed_s)
+        progress.step('churn')
         kills_s = self._seconds * KILLS_UNTIL
         async with asyncio.TaskGroup() as group:
             for step, period_s, until_s in (
@@ -78,8 +80,19 @@ class Soak:
                 (self._kill, min(KILL_S, kills_s / len(VICTIMS)), kills_s),
             ):
                 group.create_task(self._repeat(step, period_s, until_s))
-        self._say(', '.join(f'{count} × {what}' for what, count in self._churn.done.items()))
+        progress.step('judging')
+        self._show_changes()
         return all([self._judge_memory(), await self._converge(), await self._judge_ends(), await self._judge_writes()])
+
+    def show_so_far(self) -> None:
+        """Print what is known of a run that ends before its time."""
+        self._show_changes()
+        self._say(f'{self._kills.total()} kills, {self._ledger.writes} acknowledged writes')
+        verdict('partial: no write was found lost so far', self._ledger.lost)
+        print('SKIP  flat memory, convergence and the ends of processes: the run is partial')
+
+    def _show_changes(self) -> None:
+        self._say(', '.join(f'{count} × {what}' for what, count in self._churn.done.items()) or 'no changes')
 
     async def _repeat(self, step: Callable[[], Awaitable[None]], period_s: float, until_s: float) -> None:
         while self._elapsed_s + period_s < until_s:
@@ -157,8 +170,10 @@ async def soak(data: Path, args: argparse.Namespace) -> bool:
     layout = Layout.load(data, env)
     assert layout is not None
     async with Client(load(layout.kubeconfig, env), env, user_agent='soak') as client:
+        run = Soak(layout, client, args)
         try:
-            passed = await Soak(layout, client, args).run()
+            with guard.on_stop(run.show_so_far):
+                passed = await run.run()
         except* (ClientError, ClusterError, TimeoutError) as errors:
             passed = verdict('every request was served', [repr(e) for e in tasks.leaves(errors)])
     return passed
@@ -173,21 +188,20 @@ def main() -> int:
     args = parser.parse_args()
     if not (args.minutes > 0 and args.rate > 0 and args.nodes >= 5):
         parser.error('--minutes and --rate must be positive, and --nodes at least 5')
+    lasting = guard.begin('soak')
     log.setup('soak', level='error')
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     print(f'soak: {args.minutes:g} minutes, {args.nodes} simulated nodes, seed {args.seed}', flush=True)
-    with localcluster.directory() as data:
+    with progress.shown(), localcluster.directory() as data:
         try:
             localcluster.up(data, '--with-parent', '--nodes=0', f'--simulated-nodes={args.nodes}', **SHORT_WINDOWS)
         except subprocess.CalledProcessError:
             return 2
         if asyncio.run(soak(data, args)):
             return 0
-        print(f'The logs are in {shutil.copytree(data / "logs", Path(tempfile.mkdtemp(prefix="soak-"), "logs"))}.')
+        kept = Path(tempfile.mkdtemp(prefix='soak-', dir=lasting), 'logs')
+        print(f'The logs are in {shutil.copytree(data / "logs", kept)}.')
         return 1
 
 
 if __name__ == '__main__':
-    with contextlib.suppress(KeyboardInterrupt):
-        sys.exit(main())
-    sys.exit(130)
+    sys.exit(main())

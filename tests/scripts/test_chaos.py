@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import signal
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from scripts.chaos_runs import bits, kubernetes
 from scripts.chaos_runs.churn import Change, Watch
 from scripts.chaos_runs.member import Controls
 from scripts.lab.localcluster import ROOT
+from tests.support.commands import started
 
 
 def chaos(*flags: str) -> str:
@@ -90,3 +92,14 @@ def test_chaos_flips_exactly_one_bit_of_the_chosen_value(tmp_path):
     file.write_bytes(sound)
     assert bits.flip(file, random.Random(1), b'value') in range(5000, 5005)
     assert (int.from_bytes(file.read_bytes()) ^ int.from_bytes(sound)).bit_count() == 1
+
+
+@pytest.mark.e2e
+@pytest.mark.needs('minutes')
+def test_a_signal_ends_the_faults_and_the_run_so_far_is_judged(tmp_path):
+    with started(['-m', 'scripts.chaos_runs', '--seed', '1', '--only', 'SIGSTOP'], tmp_path) as command:
+        command.wait_for('SIGSTOP: member')
+        command.signal_group(signal.SIGTERM)
+        command.assert_nothing_is_left()
+    assert '\nlost 0\n' in command.output()
+    assert '\npartial: clean (seed 1)\n' in command.output()

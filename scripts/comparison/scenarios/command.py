@@ -20,6 +20,7 @@ from scripts.comparison.scenarios.play import SCENARIOS, Scenario
 from scripts.comparison.scenarios.record import Pair, differences, pairs
 from scripts.comparison.scenarios.stage import Outcome, perform
 from scripts.comparison.sides import SetupError, Side, both
+from scripts.lab import guard
 
 NODE_PERIOD_S, NODE_GRACE_S = 1, 30
 SHOWN_MAX = 400
@@ -36,6 +37,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument('--save', type=Path, metavar='FILE', help='write the objects that differ as JSON')
     parser.add_argument('--feature-gates', default='', metavar='A=true,…', help='gates for both control planes')
     args = parser.parse_args(arguments)
+    guard.begin('twin')
     chosen = [s for s in SCENARIOS if re.search('|'.join(args.patterns), s.name)]
     chosen = [s for s in chosen if not (args.short and (s.alone or s.slow))]
     with both(args.bin, calibrate=args.calibrate, gates=args.feature_gates.split(',')) as (real, ours):
@@ -43,7 +45,9 @@ def main(arguments: list[str]) -> int:
             raise SetupError(f'no scenario matches on Kubernetes {real.gates.release}')
         _start_real(real)
         (_start_real if args.calibrate else _start_ours)(ours)
-        outcomes = asyncio.run(_perform([real, ours], chosen))
+        finished: list[Outcome] = []
+        with guard.on_stop(lambda: _report_so_far(finished, len(chosen))):
+            outcomes = asyncio.run(_perform([real, ours], chosen, finished))
     compared = [*_distinct(outcomes)]
     if args.save:
         args.save.write_text(json.dumps([(name, *pair) for name, pair in compared if not pair.agrees], indent=1))
@@ -79,7 +83,7 @@ def _start_ours(side: Side) -> None:
     )  # fmt: skip
 
 
-async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario]) -> list[Outcome]:
+async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario], finished: list[Outcome]) -> list[Outcome]:
     env = Env.real()
     async with AsyncExitStack() as stack:
         clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]
@@ -87,7 +91,7 @@ async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario]) -> list
             client.release.set(side.gates)
             await stack.enter_async_context(client)
             await stack.enter_async_context(serving(client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
-        performance = asyncio.ensure_future(perform(clients, scenarios))
+        performance = asyncio.ensure_future(perform(clients, scenarios, finished))
         stack.callback(performance.cancel)
         while not performance.done():
             await asyncio.wait([performance], timeout=1)
@@ -105,6 +109,12 @@ def _distinct(outcomes: Sequence[Outcome]) -> Iterator[tuple[str, Pair]]:
                 if (text := json.dumps(pair, sort_keys=True)) not in seen:
                     seen.add(text)
                     yield outcome.scenario, pair
+
+
+def _report_so_far(finished: Sequence[Outcome], planned: int) -> None:
+    if compared := [*_distinct(finished)]:
+        _report(finished, compared)
+    print(f'partial: {len(finished)} of {planned} scenarios were played')
 
 
 def _report(outcomes: Sequence[Outcome], compared: Sequence[tuple[str, Pair]]) -> float:

@@ -41,13 +41,21 @@ class Outcome:
     failures: list[str] = field(default_factory=list)
 
 
-async def perform(clients: Sequence[Client], scenarios: Sequence[Scenario]) -> list[Outcome]:
-    """Play the scenarios on these control planes, which must be new and without nodes."""
+async def perform(
+    clients: Sequence[Client], scenarios: Sequence[Scenario], finished: list[Outcome] | None = None
+) -> list[Outcome]:
+    """Play the scenarios on these control planes, which must be new and without nodes.
+
+    finished: gets each outcome as soon as it is known.
+    """
     sides, turns = [Side(client) for client in clients], asyncio.Semaphore(AT_ONCE)
 
     async def in_turn(scenario: Scenario) -> Outcome:
         async with turns:
-            return await _Performance(sides, scenario).run()
+            outcome = await _Performance(sides, scenario).run()
+        if finished is not None:
+            finished.append(outcome)
+        return outcome
 
     async with running(sides):
         outcomes = [await in_turn(scenario) for scenario in scenarios if scenario.alone]

@@ -1,0 +1,74 @@
+"""What a run of `scripts/chaos` has found: a table at a terminal, and a line for each figure elsewhere."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from rich import box
+from rich.table import Column, Table
+from rich.text import Text
+
+from scripts.lab import terminal
+
+MEANINGS = {
+    'lost': 'acknowledged writes that are gone',
+    'lost or wrong': 'objects, versions, log lines and files that are not as written',
+    'served wrong': 'answers that differ from what was written',
+    'stale reads': 'reads that missed an earlier write',
+    'applied twice': 'writes that took effect again when they were repeated',
+    'members disagree': "members whose contents differ from the first one's",
+    'watch duplicated': 'events that a watcher got twice',
+    'watch missed': 'writes that a watcher never saw',
+    'watch invented': 'events without a write',
+    'watch out of order': 'events that came after a later one',
+    'unexplained': 'histories that break linearizability, or a rule of watches or leases',
+    'errors that etcd would not cause': 'in the logs and answers of Kubernetes',
+    'died by itself': 'sound members that ended without a kill',
+}
+
+
+@dataclass(frozen=True)
+class Report:
+    work: Mapping[str, object]
+    """What the clients have done, by name."""
+    violations: Mapping[str, int]
+    """How often each promise was broken. MEANINGS explains the names."""
+    struck: Counter[str]
+    """How often each fault was inflicted."""
+    notes: Mapping[str, object] = field(default_factory=dict)
+    problems: Sequence[str] = ()
+    """The details of the violations."""
+
+    @property
+    def is_clean(self) -> bool:
+        return not (any(self.violations.values()) or self.problems)
+
+    def show(self) -> None:
+        if sys.stdout.isatty():
+            terminal.console(sys.stdout).print('', self._facts(), '', self._checks(), '', sep='\n')
+        else:
+            figures = {**self.work, **self.violations, 'faults': self._faults(), **self.notes}
+            for name, figure in figures.items():
+                print(name, figure)
+        for problem in self.problems:
+            print(problem)
+
+    def _faults(self) -> str:
+        kinds = ', '.join(f'{kind} {count}' for kind, count in sorted((+self.struck).items()))
+        return f'{self.struck.total()} ({kinds})' if kinds else '0'
+
+    def _facts(self) -> Table:
+        table = Table.grid(Column(no_wrap=True), Column(), padding=(0, 2))
+        for name, fact in {**self.work, 'faults': self._faults(), **self.notes}.items():
+            table.add_row(name, Text(f'{fact:,}' if isinstance(fact, int) else str(fact)))
+        return table
+
+    def _checks(self) -> Table:
+        columns = Column('check', no_wrap=True), Column('found', justify='right'), Column('what is counted')
+        table = Table(*columns, box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False)
+        for name, count in self.violations.items():
+            table.add_row(name, Text(f'{count:,}', 'bold red' if count else 'green'), MEANINGS[name])
+        return table

@@ -1,0 +1,239 @@
+"""Ties the processes and the temporary files of a script to its command, however that command ends.
+
+    args = parser.parse_args()
+    guard.begin('chaos')
+    with guard.on_stop(print_result_so_far):
+        ...
+
+The code that starts a process or makes a temporary directory needs no care, because `begin` makes three processes:
+
+| process | its part |
+|---|---|
+| the command | is what the shell waits for. It passes signals on to the keeper. |
+| the keeper | has a session of its own, so no signal for the command's group reaches it. It adopts all orphans. |
+| the script | returns from `begin` and does the work. Its TMPDIR is a new directory. |
+
+After SIGINT, SIGTERM or SIGHUP the script prints its result so far and exits, without unwinding its stack. When the
+script has ended, or the command was killed, the keeper kills all its descendants and removes the directory. If the
+keeper is killed, the command does that.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import errno
+import os
+import signal
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import FrameType
+from typing import NoReturn
+
+import psutil
+
+from kcore import output
+from kctl.local.processes import call_oneself
+from knode.node.linux import host
+from scripts.lab import leftovers
+
+STOPS = frozenset((signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
+AT_ONCE = signal.SIGQUIT
+"""Ends everything without a result. The kernel sends it to the keeper when the command dies."""
+HANDLED = frozenset((*STOPS, AT_ONCE, signal.SIGTSTP, signal.SIGCHLD))
+GRACE_S = 90.0
+"""How long a script may take to print its result after a signal."""
+ECHO_S = 1.0
+"""Signals within this time count as one: `timeout` signals the command and then its group."""
+RETRY_S = 0.05
+
+
+@dataclass
+class _Script:
+    """What the script's process does at a signal."""
+
+    last_steps: list[Callable[[], object]] = field(default_factory=list)
+    wind_down: Callable[[], object] | None = None
+    stopped: bool = False
+
+
+_script = _Script()
+
+
+def begin(name: str) -> Path:
+    """Guard the rest of this program, and return the machine's temporary directory, for files that are to stay.
+
+    Call it once, after the arguments are parsed and before any thread is started. It returns in a child process.
+    """
+    sys.stdout.flush()
+    output.outlive_readers()
+    lasting = Path(tempfile.gettempdir())
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, HANDLED)
+    directory = Path(tempfile.mkdtemp(prefix='kubeling-')).resolve()
+    directory.chmod(0o711)  # some servers run as other users
+    command = psutil.Process()
+    inherited = command.children()  # such as the `tee` of `> >(tee log)`
+    host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)
+    if keeper := os.fork():
+        code = _relay(keeper)
+        leftovers.remove(name, directory, spared=inherited)
+        _exit(code)
+    os.setsid()
+    host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)
+    host.prctl(host.PR_SET_PDEATHSIG, AT_ONCE)
+    if os.getppid() != command.pid:  # it died before the kernel was asked
+        os.kill(os.getpid(), AT_ONCE)
+    if script := os.fork():
+        _keep(name, script, directory)
+    os.setpgid(0, 0)
+    os.environ['TMPDIR'] = tempfile.tempdir = str(directory)
+    _handle_stops()
+    atexit.register(_fail_if_output_was_lost, name)
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    return lasting
+
+
+@contextlib.contextmanager
+def on_stop(step: Callable[[], object]) -> Iterator[None]:
+    """Call `step` before the script exits, if a signal stops it during the block. Inner blocks come first.
+
+    It runs in a signal handler, while the rest of the main thread stands still.
+    """
+    _script.last_steps.append(step)
+    try:
+        yield
+    finally:
+        _script.last_steps.remove(step)
+
+
+@contextlib.contextmanager
+def winding_down(ask: Callable[[], object]) -> Iterator[None]:
+    """During the block a signal only calls `ask`, and the script goes on. It then has GRACE_S to end by itself."""
+    _script.wind_down = ask
+    try:
+        yield
+    finally:
+        _script.wind_down = None
+
+
+def stopped() -> bool:
+    """Whether a signal has asked the script to stop, so that its result is partial."""
+    return _script.stopped
+
+
+def _relay(keeper: int) -> int:
+    """In the command: pass signals on until the keeper has ended, and return its exit code."""
+    heeded = {number for number in HANDLED if signal.getsignal(number) is not signal.SIG_IGN}  # think of `nohup`
+    while (code := _reap(keeper)) is None:
+        number = signal.sigwait(heeded | {signal.SIGCHLD})
+        if number != signal.SIGCHLD:
+            os.kill(keeper, number)
+        if number == signal.SIGTSTP:
+            os.kill(os.getpid(), signal.SIGSTOP)
+            os.kill(keeper, signal.SIGCONT)
+    return code
+
+
+def _keep(name: str, script: int, directory: Path) -> NoReturn:
+    """In the keeper: wait for the end of the script, and remove what it has left."""
+    call_oneself('keeper', directory)  # whoever kills the script by its name then spares this process
+    code, stop = _supervise(script)
+    is_clean = leftovers.remove(name, directory)
+    if stop is None:
+        _exit(code or int(not is_clean))
+    result = 'the result is partial' if code is not None else 'there is no result'
+    print(f'{name}: stopped by {stop.name}, so {result}.', file=sys.stderr)
+    _exit(128 + stop)
+
+
+def _supervise(script: int) -> tuple[int | None, signal.Signals | None]:
+    """Wait for the script. Returns its exit code, or None if it must be killed, and the signal that stopped it."""
+    awaited = HANDLED | {signal.SIGCONT}
+    signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
+    stop = None
+    stopped_at = 0.0
+    is_paused = False
+    while (code := _reap(script)) is None:
+        if stop is None:
+            received = signal.sigwaitinfo(awaited)
+        else:
+            received = signal.sigtimedwait(awaited, max(0.0, stopped_at + GRACE_S - time.monotonic()))
+        if received is None:
+            break
+        number = signal.Signals(received.si_signo)
+        if number == AT_ONCE:
+            return None, stop or number
+        if number in STOPS and stop is None:
+            stop = number
+            stopped_at = time.monotonic()
+            os.kill(script, number)
+        elif number == signal.SIGINT and time.monotonic() > stopped_at + ECHO_S:
+            break
+        elif number == signal.SIGTSTP or (number == signal.SIGCONT and is_paused):
+            is_paused = number == signal.SIGTSTP
+            with contextlib.suppress(ProcessLookupError):  # the script has no group yet
+                os.killpg(script, signal.SIGSTOP if is_paused else signal.SIGCONT)
+    return code, stop
+
+
+def _reap(child: int) -> int | None:
+    """Reap the children that have ended. Returns the exit code of `child`, as a shell gives it, if it is among them."""
+    while True:
+        pid, status = os.waitpid(-1, os.WNOHANG)
+        if pid == 0:
+            return None
+        if pid == child:
+            code = os.waitstatus_to_exitcode(status)
+            return code if code >= 0 else 128 - code
+
+
+def _handle_stops() -> None:
+    """In the script: install the signal handlers. A forked helper gets the earlier ones back."""
+    earlier = {number: signal.signal(number, _stop) for number in STOPS}
+
+    def restore() -> None:
+        while earlier:
+            signal.signal(*earlier.popitem())
+
+    os.register_at_fork(after_in_child=restore)
+
+
+def _stop(number: int, _frame: FrameType | None) -> None:
+    if _script.stopped:
+        return
+    try:
+        sys.stdout.flush()
+        sys.stderr.flush()
+    except RuntimeError:  # the signal has interrupted a write, and a stream cannot be entered twice
+        threading.Timer(RETRY_S, os.kill, (os.getpid(), number)).start()
+        return
+    _script.stopped = True
+    if _script.wind_down is not None:
+        _script.wind_down()
+        return
+    for step in _script.last_steps[::-1]:
+        try:
+            step()
+        except Exception:  # the other steps are still due
+            traceback.print_exc()
+    _exit(128 + number)
+
+
+def _fail_if_output_was_lost(name: str) -> None:
+    """A result that a full disk has swallowed is a failure. One whose reader has left is not."""
+    error = output.loss()
+    if error is not None and error.errno not in (errno.EPIPE, errno.EIO):
+        print(f'{name}: the output is incomplete: {error.strerror}', file=sys.stderr)
+        _exit(1)
+
+
+def _exit(code: int) -> NoReturn:
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(code)

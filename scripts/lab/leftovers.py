@@ -1,0 +1,83 @@
+"""Removes what a script has left: its processes, its temporary files, and what its nodes keep elsewhere."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import time
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+import psutil
+
+from kcore.env import Env
+
+KILL_S = 60.0
+"""The longest wait for killed processes. One may hang in the kernel, or belong to another user."""
+POLL_S = 0.01
+NODE_DEPTH = 6
+"""How far below a script's directory the directories of its nodes lie at most."""
+
+
+def remove(name: str, directory: Path, spared: Collection[psutil.Process] = ()) -> bool:
+    """Kill the descendants of this process, then remove the directory. Returns whether all is gone.
+
+    This process must be a subreaper, so that daemons remain its descendants. spared: children that are left alone.
+    """
+    if survivors := _kill_descendants(spared):
+        print(f'{name}: these processes do not end: {", ".join(str(one.pid) for one in survivors)}', file=sys.stderr)
+    try:
+        _remove_files(directory)
+    except OSError as error:
+        print(f'{name}: {error}', file=sys.stderr)
+        return False
+    return not survivors
+
+
+def _kill_descendants(spared: Collection[psutil.Process]) -> list[psutil.Process]:
+    """Kill and reap until no child is left, and return those that remain after KILL_S.
+
+    A process that was forked during one pass becomes a child when its parent dies, so a later pass finds it.
+    """
+    deadline = time.monotonic() + KILL_S
+    while children := [child for child in psutil.Process().children() if child not in spared]:
+        if time.monotonic() > deadline:
+            break
+        victims = list(children)
+        for child in children:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                victims += child.children(recursive=True)
+        for victim in victims:
+            with contextlib.suppress(psutil.NoSuchProcess, psutil.AccessDenied):
+                victim.kill()
+        time.sleep(POLL_S)
+        for child in children:
+            os.waitpid(child.pid, os.WNOHANG)
+    return children
+
+
+def _remove_files(directory: Path) -> None:
+    """Raises OSError."""
+    with contextlib.suppress(FileNotFoundError):
+        if not any(directory.iterdir()):
+            directory.rmdir()
+    if not directory.exists():
+        return
+    # Most scripts leave nothing, and need not pay for these imports.
+    from knode.images.layers.removal import remove_tree  # noqa: PLC0415
+    from knode.pods import memory_volumes  # noqa: PLC0415
+    from knode.runtime import cgroups  # noqa: PLC0415
+
+    for node in _nodes(directory):
+        memory_volumes.discard(node)
+        cgroups.discard(Env.real(), node)
+    remove_tree(directory)
+
+
+def _nodes(directory: Path) -> Iterator[Path]:
+    """The data directories of nodes. Their own contents are not searched, because pods have written those."""
+    for parent, folders, _ in os.walk(directory):
+        yield from (Path(parent, folder) for folder in folders if folder.startswith('node-'))
+        is_deepest = len(Path(parent).relative_to(directory).parts) >= NODE_DEPTH
+        folders[:] = [] if is_deepest else [folder for folder in folders if not folder.startswith('node-')]
