@@ -1,7 +1,7 @@
 """`python -m bench NAME`: one JSON object for each figure on standard output, and a summary on standard error.
 
 `store --vs etcd` measures the store's targets and ends with a table. `page` measures the tables of
-docs/performance.md and rewrites them.
+docs/evidence/benchmarks.md and rewrites them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The tables of docs/performance.md: what each one measures, and what it shows of that."""
+"""The tables of docs/evidence/benchmarks.md: what each one measures, and what it shows of that."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ SUMMARY = (
     Headline('store: puts of 100 clients, per second', 'store', 'put', _HUNDRED, 'ops_per_s'),
     Headline('store: events to 1000 watchers, per second', 'watch', 'watch', _OWN, 'events_per_s'),
     Headline('store: their p99, ms', 'watch', 'watch', _OWN, 'p99_ms'),
-    Headline('store: failover, ms', 'store', 'failover', 'kill -9 leader, 20 trials', 'median_ms'),
+    Headline('store: failover after `kill -9`, ms', 'store', 'failover', 'kill -9 leader, 20 trials', 'median_ms'),
     Headline('ingress: POSTs per second', 'ingress', 'ingress', 'post, 100 connections', 'requests_per_s'),
     Headline('10,000 pods on 5,000 simulated nodes, s', 'scale', 'scale', '5000-nodes', 'pods_running_s'),
     Headline('memory of an idle cluster, MB', 'footprint', 'footprint', '3 stores, 2 nodes', 'pss_mb'),

@@ -1,4 +1,6 @@
-"""Measures the tables of docs/performance.md, and writes them into it. The text around them stays.
+"""Measures the tables of docs/evidence/benchmarks.md, and writes them into it. The text around them stays.
+
+The summary of docs/performance.md and the targets of bench/README.md are written from the same measurements.
 
 A table stands between `<!-- bench NAME -->` and `<!-- end -->`. `bench/contents.py` defines it, and
 `bench/results/NAME.jsonl` has its last measurement: a line about the run, then a line for each figure.
@@ -30,7 +32,9 @@ from bench.goals import Goal, goals_of
 from bench.tables import Record
 
 ROOT = Path(__file__).parents[1]
-PAGE, RESULTS = ROOT / 'docs' / 'performance.md', ROOT / 'bench' / 'results'
+PAGE = ROOT / 'docs' / 'evidence' / 'benchmarks.md'
+PAGES = (PAGE, ROOT / 'docs' / 'performance.md', ROOT / 'bench' / 'README.md')
+RESULTS = ROOT / 'bench' / 'results'
 PICTURES = {'control-plane': 'kubernetes.svg', 'watch': 'watch.svg'}
 BLOCK = re.compile(r'(<!-- bench (?P<name>[\w-]+) -->\n).*?(<!-- end -->)', re.DOTALL)
 RUNS = 3
@@ -106,7 +110,8 @@ def written(text: str, results: Mapping[str, Measurement]) -> str:
 
     def block(found: re.Match[str]) -> str:
         name = found['name']
-        return found[1] + (_summary(results) if name == 'summary' else _block(name, results[name])) + found[3]
+        overview = {'summary': _summary, 'targets': _targets}.get(name)
+        return found[1] + (overview(results) if overview else _block(name, results[name])) + found[3]
 
     return BLOCK.sub(block, text)
 
@@ -132,7 +137,7 @@ def caption(name: str, measured: Measurement) -> str:
 
 
 def _block(name: str, measured: Measurement) -> str:
-    drawn = filter(None, (tables.table(view, measured.records, _goals(name)) for view in TABLES[name].views))
+    drawn = filter(None, (tables.table(view, measured.records) for view in TABLES[name].views))
     peers = ', '.join(dict.fromkeys(r['peer'] for r in _shown(name, measured) if 'peer' in r))
     took = f' ({minutes} min)' if (minutes := measured.about.get('minutes')) else ''
     method = f'`python -m bench page --case {name}`{took}: {caption(name, measured)}.'
@@ -140,30 +145,36 @@ def _block(name: str, measured: Measurement) -> str:
 
 
 def _summary(results: Mapping[str, Measurement]) -> str:
-    lines = [['figure', 'Kubeling', 'peer', 'ratio', 'target', 'measured']]
+    lines = [['figure', 'Kubeling', 'peer', 'ratio']]
     for label, name, *figure in SUMMARY:
         for r in results[name].records:
             if [r['bench'], r['case'], r['metric']] == figure:
                 peer = ['', '']
                 if r.get('peer_value'):
                     peer = [f'{tables.number(r["peer_value"])} ({r["peer"].partition(" on ")[0]})', tables.ratio(r)]
-                date = results[name].about['date']
-                lines.append([label, tables.number(r['value']), *peer, tables.targets(r, _goals(name)), date])
-    met = [
-        met
-        for name, measured in results.items()
-        for r in _shown(name, measured)
-        for met in tables.verdicts(r, _goals(name)).values()
-    ]
+                lines.append([label, tables.number(r['value']), *peer])
     machines = dict.fromkeys(f'{m.about["processor"]} ({m.about["system"]})' for m in results.values())
-    closing = f'The tables below meet {sum(met)} of their {len(met)} targets. Measured on: {"; ".join(machines)}. '
-    return f'{tables.markdown(lines)}\n{closing}'
+    return f'{tables.markdown(lines)}\nMeasured on: {"; ".join(machines)}. '
+
+
+def _targets(results: Mapping[str, Measurement]) -> str:
+    """Every figure that has a target, and whether it meets it."""
+    lines = [['table', 'case', 'figure', 'Kubeling (peer)', 'target']]
+    met: list[bool] = []
+    for name, measured in results.items():
+        for r in _shown(name, measured):
+            if verdicts := tables.verdicts(r, _goals(name)):
+                met += verdicts.values()
+                case = r['case'] if r['bench'] == name else f'{r["bench"]}, {r["case"]}'
+                lines.append([name, case, tables.heading(r['metric']), tables.cell(r), tables.targets(r, _goals(name))])
+    return f'{tables.markdown(lines)}\nThe figures meet {sum(met)} of their {len(met)} targets. '
 
 
 def write(pictures: Sequence[str] = ()) -> None:
-    """Write the stored results into the page, and draw the pictures of these tables."""
+    """Write the stored results into the pages, and draw the pictures of these tables."""
     results = stored()
-    PAGE.write_text(written(PAGE.read_text(), results))
+    for page in PAGES:
+        page.write_text(written(page.read_text(), results))
     for name in PICTURES.keys() & pictures:
         from bench import plot  # noqa: PLC0415 — needs matplotlib
 

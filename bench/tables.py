@@ -1,4 +1,4 @@
-"""Markdown tables of the JSON records that benchmarks print, with their peers and their targets. Pure."""
+"""Markdown tables of the JSON records that benchmarks print, with their peers. Pure."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def _median(same: Sequence[Record]) -> Record:
     return merged
 
 
-def table(view: View, records: Sequence[Record], goals: Sequence[Goal]) -> str:
+def table(view: View, records: Sequence[Record]) -> str:
     """The table of a view, or '' if it has no figure."""
     shown = [r for r in records if view.shows(r)]
     is_mixed = len({r['bench'] for r in shown}) > 1
@@ -77,7 +77,7 @@ def table(view: View, records: Sequence[Record], goals: Sequence[Goal]) -> str:
                 name = label or (f'{r["bench"]}, {r["case"]}' if is_mixed else r['case'])
                 rows.setdefault(_singular(name), {})[view.metrics[r['metric']]] = r
     columns = [column for column in view.columns.split() if any(column in row for row in rows.values())]
-    return markdown((_flat if view.flat else _grid)(rows, columns, goals)) if rows else ''
+    return markdown((_flat if view.flat else _grid)(rows, columns)) if rows else ''
 
 
 def markdown(lines: Sequence[Sequence[str]]) -> str:
@@ -85,22 +85,22 @@ def markdown(lines: Sequence[Sequence[str]]) -> str:
     return ''.join([head, '|---' * len(lines[0]), '|\n', *rows])
 
 
-def _grid(rows: Mapping[str, Row], columns: Sequence[str], goals: Sequence[Goal]) -> list[list[str]]:
+def _grid(rows: Mapping[str, Row], columns: Sequence[str]) -> list[list[str]]:
     spreads = {case: _spread(row.get(columns[0], {})) for case, row in rows.items()}
     width = 1 + len(columns) + any(spreads.values())
     lines = [['case', *map(heading, columns), 'spread ±%']]
     for case, row in rows.items():
-        lines.append([case, *(_cell(row[c], goals) if c in row else '' for c in columns), spreads[case]])
+        lines.append([case, *(cell(row[c]) if c in row else '' for c in columns), spreads[case]])
     return [line[:width] for line in lines]
 
 
-def _flat(rows: Mapping[str, Row], columns: Sequence[str], goals: Sequence[Goal]) -> list[list[str]]:
+def _flat(rows: Mapping[str, Row], columns: Sequence[str]) -> list[list[str]]:
     figures = [(case, row[column]) for case, row in rows.items() for column in columns if column in row]
     if len(rows) > 1 and len(columns) == 1:
-        return [['case', *rows], [heading(columns[0]), *(_cell(r, goals) for _, r in figures)]]
+        return [['case', *rows], [heading(columns[0]), *(cell(r) for _, r in figures)]]
     return [
         [f'{case}: ' * (len(rows) > 1) + heading(r['metric']) for case, r in figures],
-        [_cell(r, goals) for _, r in figures],
+        [cell(r) for _, r in figures],
     ]
 
 
@@ -125,11 +125,12 @@ def _singular(case: str) -> str:
     return re.sub(r'\b1([ -](?:client|watcher|writer|contender|connection|process))e?s\b', r'1\1', case)
 
 
-def _cell(record: Record, goals: Sequence[Goal]) -> str:
+def cell(record: Record) -> str:
+    """A figure, and in brackets the peer's and the ratio."""
     text, peer, metric = number(record['value']), record.get('peer_value'), record['metric']
     if peer and metric not in WITHOUT_PEER:
         text += f' ({number(peer)})' if metric in WITHOUT_RATIO else f' ({number(peer)}, {ratio(record)})'
-    return f'{text} {targets(record, goals)}'.strip()
+    return text
 
 
 def _spread(record: Record) -> str:

@@ -1,4 +1,4 @@
-# Two pods with two GPUs each, for a cluster of `kctl cluster up --devices gpu=2`. See docs/devices.md.
+# Two pods with two GPUs each, for a cluster of `kctl cluster up --devices gpu=2`. See `kctl help devices`.
 apiVersion: resource.k8s.io/v1
 kind: ResourceClaimTemplate
 metadata:

@@ -76,6 +76,7 @@ KUBECTLS = frozenset(
     )
 )  # fmt: skip
 """Verbs that kubectl has and `kctl` has not."""
+EPILOG = '`kctl help manual` lists the pages of the manual, and `kctl help first-cluster` is the one to begin with.'
 
 
 class Verbs(Commands):
@@ -103,7 +104,7 @@ class Verbs(Commands):
         return super().resolve_command(ctx, args)
 
 
-@click.group(cls=Verbs, context_settings={'help_option_names': ['-h', '--help']})
+@click.group(cls=Verbs, context_settings={'help_option_names': ['-h', '--help']}, epilog=EPILOG)
 @click.version_option(__version__, prog_name='kubeling', message=f'%(prog)s %(version)s (Kubernetes v{KUBERNETES})')
 @GLOBAL_OPTIONS
 @click.pass_context

@@ -1,4 +1,4 @@
-"""Kubeling's Python API. See docs/python-api.md.
+"""Kubeling's Python API. See `kctl help python-api`.
 
 `testing` runs a Kubernetes inside a test, `client` talks to any Kubernetes, `controller` declares and runs
 controllers, and `store` talks to the key-value store. All other packages of the distribution are internal.

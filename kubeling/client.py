@@ -1,4 +1,4 @@
-"""An asyncio client for any Kubernetes, with informers, work queues and leader election. See docs/python-api.md."""
+"""An asyncio client for any Kubernetes, with informers, work queues and leader election. See `kctl help python-api`."""
 
 from kclient.api import Client
 from kclient.election import LeaderElector

@@ -1,4 +1,4 @@
-"""Controllers in the form of Kubeling's own: an async function that reconciles one key. See docs/python-api.md."""
+"""Controllers in the form of Kubeling's own: an async function that reconciles one key. See `kctl help python-api`."""
 
 from kclient.api import Client as _Client
 from kcontrol.config import ControlConfig

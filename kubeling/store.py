@@ -1,4 +1,4 @@
-"""The client of Kubeling's replicated key-value store, with locks and elections. See docs/python-api.md."""
+"""The client of Kubeling's replicated key-value store, with locks and elections. See `kctl help python-api`."""
 
 from kcore.env import Env
 from kstore.client import StoreClient, WatchStream, prefix_end

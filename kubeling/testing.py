@@ -1,4 +1,4 @@
-"""A whole Kubernetes inside a test, with time and faults under control. See docs/testing-your-operator.md."""
+"""A whole Kubernetes inside a test, with time and faults under control. See `kctl help testing-your-operator`."""
 
 from kctl.testing import (
     Call,

@@ -1,4 +1,4 @@
-"""Run every kubectl verb, Python clients, kopf's examples and other programs; write `docs/compatibility.md`.
+"""Run every kubectl verb, Python clients, kopf's examples and other programs; write `docs/evidence/clients.md`.
 
 `python scripts/compatibility.py [--kubeconfig F] [--versions 1.27,1.37] [--only WORD] [--write]`. Without a kubeconfig
 a cluster is started and stopped again. Each check is a small shell script; `$K` is the kubectl under test, working in
@@ -34,9 +34,7 @@ from tests.support.ports import free_port
 VERSIONS = ('1.27', '1.28', '1.29', '1.30', '1.31', '1.32', '1.33', '1.37')
 TIMEOUT_S = 240
 WORKERS = 4
-REPORT = Path(__file__).resolve().parent.parent / 'docs' / 'compatibility.md'
-KEPT = '## Public charts and tutorials'
-"""The sections from this heading on have the results of other runs, and are kept."""
+REPORT = Path(__file__).resolve().parent.parent / 'docs' / 'evidence' / 'clients.md'
 
 
 @dataclass(frozen=True)
@@ -187,9 +185,8 @@ def _client_versions() -> str:
 def report(found: Found, versions: Sequence[str]) -> str:
     verbs, clients, examples, programs = found
     lines = [
-        '# Compatibility', '',
-        '`python scripts/compatibility.py --write` generates the first four sections. '
-        'The last two quote `./scripts/twin`.', '',
+        '# kubectl and other clients', '',
+        '`python scripts/compatibility.py --write` runs these checks and writes this page.', '',
         '## kubectl', '', *table(verbs, versions), '', '## Python clients', '', _client_versions(), '',
     ]  # fmt: skip
     lines += ['| client | check | |', '|---|---|---|']
@@ -214,7 +211,7 @@ def main() -> int:
     parser.add_argument('--kubeconfig', help='of a running cluster; one is started when missing')
     parser.add_argument('--versions', default=','.join(VERSIONS))
     parser.add_argument('--only', default='', help='checks whose name contains this')
-    parser.add_argument('--write', action='store_true', help='write docs/compatibility.md')
+    parser.add_argument('--write', action='store_true', help='write docs/evidence/clients.md')
     given = parser.parse_args()
     guard.begin('compatibility')
     with guard.on_stop(lambda: summarize(FINISHED)):
@@ -244,8 +241,7 @@ def check(kubeconfig: str, given: argparse.Namespace) -> int:
     outcomes = (*verbs, *clients, *examples, *programs)
     summarize(outcomes)
     if given.write:
-        kept = ''.join(REPORT.read_text().partition(f'\n{KEPT}')[1:])
-        REPORT.write_text(report((verbs, clients, examples, programs), versions) + kept)
+        REPORT.write_text(report((verbs, clients, examples, programs), versions))
     return int(any(o.passed is False and o.check not in KNOWN_MISSING for o in outcomes))
 
 

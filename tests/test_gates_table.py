@@ -10,8 +10,6 @@ import pytest
 
 from kcore.features.gates import gates_of
 from kcore.features.table import GATES, OLDEST, RULES, Gate
-from scripts import flags
-from scripts.generators import gates
 from scripts.imports import ROOT
 from tests.test_tidy import ALL
 
@@ -54,11 +52,7 @@ def test_no_rule_is_settable_or_always_open() -> None:
     ] == []
 
 
-def test_the_page_of_releases_is_current() -> None:
-    assert gates.PAGE.read_text() == gates.page(), f'run `{flags.COMMAND}`'
-
-
 def test_the_gates_in_the_examples_of_the_page_can_be_set_in_their_release() -> None:
-    examples = re.findall(r'(1\.\d\d)\b.*feature.gates\W+(\w+=\w+)', gates.PAGE.read_text())
+    examples = re.findall(r'(1\.\d\d)\b.*feature.gates\W+(\w+=\w+)', (ROOT / 'docs/releases.md').read_text())
     assert len(examples) == 2
     assert all(gates_of(release, [setting]).changed for release, setting in examples)

@@ -1,4 +1,4 @@
-# Copy to .github/workflows/test.yaml. See docs/cluster-run.md.
+# Copy to .github/workflows/test.yaml. See `kctl help cluster-run`.
 name: test
 on: [push, pull_request]
 permissions:

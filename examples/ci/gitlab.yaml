@@ -1,5 +1,5 @@
 # Copy to .gitlab-ci.yml. With simulated pods, the job needs no Docker service and no privileged runner.
-# docs/cluster-run.md says what real pods need.
+# `kctl help cluster-run` says what real pods need.
 test:
   image: golang:bookworm
   timeout: 20m

@@ -23,7 +23,7 @@ PULLS: Remedies = (
     ),
     (
         r'failed to do request.*(?i:certificate|ssl|tls)',
-        "The TLS connection to the registry failed. docs/images.md shows how to trust its CA or to allow plain HTTP.",
+        'The TLS connection to the registry failed. `kctl help images` shows how to trust its CA or allow plain HTTP.',
     ),
     (
         r'failed to do request|was interrupted',

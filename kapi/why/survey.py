@@ -149,7 +149,7 @@ class Survey:
         pools = {pool.id: pool for pool in self._inventory.pools()}
         left = [device for pool in pools.values() for device in pool.devices]
         if not left:
-            advice = "Install a driver, or declare devices in a node's configuration (docs/devices.md)."
+            advice = "Install a driver, or declare devices in a node's configuration (`kctl help devices`)."
             return Cause('NoDevices', 'no ResourceSlice publishes a device', advice)
         search = Search(
             [(pool, pool.devices) for pool in pools.values()],

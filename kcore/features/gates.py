@@ -102,7 +102,7 @@ def parse_setting(text: str) -> tuple[str, bool]:
     name, _, word = (part.strip() for part in text.partition('='))
     state = truth_of(word)
     if name not in GATES:
-        raise BadSetting(f'--feature-gates: Kubeling has no gate "{name}"; docs/releases.md lists its gates')
+        raise BadSetting(f'--feature-gates: Kubeling has no gate "{name}"; `kctl help gates` lists its gates')
     if state is None:
         raise BadSetting(f'--feature-gates: write {name}=true or {name}=false')
     return name, state

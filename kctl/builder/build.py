@@ -69,7 +69,9 @@ def available_ids() -> Ids:
     if sys.platform != 'linux':
         raise BuildError('building images needs Linux')
     if (ids := userns.available()) is None:
-        raise BuildError('building images needs user namespaces, which this machine refuses; see docs/containers.md')
+        raise BuildError(
+            'building images needs user namespaces, which this machine refuses; see `kctl help containers`'
+        )
     return ids
 
 

@@ -6,7 +6,7 @@ from importlib import import_module
 from kcore import imports
 
 PROGRAMS = {'etcd': 'kctl.envtest.etcd', 'kube-apiserver': 'kctl.envtest.apiserver'}
-USAGE = "Kubeling's {} for envtest. It takes the flags that envtest passes; see docs/from-envtest.md."
+USAGE = "Kubeling's {} for envtest. It takes the flags that envtest passes; see `kctl help from-envtest`."
 
 if __name__ == '__main__':
     name, *arguments = sys.argv[1:] or ['']

@@ -42,8 +42,8 @@ def options_of(plan: Plan, warn: Warn) -> dict[str, Any]:
     if userns.available() is not None:
         return options | {'pod_network': PRIVATE}
     if options['mounts']:
-        raise ClusterError('extraMounts need user namespaces, which this machine refuses; see docs/install.md.')
-    warn('this machine refuses user namespaces, so pods get loopback addresses; see docs/install.md')
+        raise ClusterError('extraMounts need user namespaces, which this machine refuses; see `kctl help install`.')
+    warn('this machine refuses user namespaces, so pods get loopback addresses; see `kctl help install`')
     return options | {'pod_network': LOOPBACK, 'pod_range': None, 'service_range': None}
 
 

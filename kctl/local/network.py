@@ -170,7 +170,7 @@ def require_namespaces(layout: Layout) -> None:
 
     if layout.is_private and layout.nodes and userns.available() is None:
         raise ClusterError(
-            '--pod-network private needs user namespaces, which this machine refuses; docs/install.md shows how to '
+            '--pod-network private needs user namespaces, which this machine refuses; `kctl help install` shows how to '
             'allow them. A cluster with --pod-network loopback runs without.'
         )
 

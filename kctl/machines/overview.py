@@ -126,7 +126,7 @@ class Overview:
             yield f'  {name}: it is a separate cluster.'
         for name in self.voting:
             for alarm in sorted(DISABLING.intersection(self.stores[name]['alarms'])):
-                yield f'  {name}: its store member has the alarm {alarm}; docs/operations.md has the remedy.'
+                yield f'  {name}: its store member has the alarm {alarm}; `kctl help operations` has the remedy.'
         for one, other in combinations(self.voting, 2):
             if not self._linked(one, other):
                 yield f'  {one} and {other}: their store members do not reach each other.'

@@ -69,5 +69,5 @@ def alarm(name: str) -> str:
     return (
         f'{name} was recovered or restored without the other servers, and is a separate cluster now. '
         f'To keep this one, run `kctl machines remove {name} --force` on one of its servers; '
-        f'the writes that only {name} has are then lost. See "Two clusters" in docs/machines.md.'
+        f'the writes that only {name} has are then lost. See `kctl help machines#two-clusters`.'
     )

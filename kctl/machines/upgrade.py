@@ -46,7 +46,7 @@ async def check(layout: MachineLayout, env: Env) -> None:
     if why := hindrance(found, Release(layout.machine, __version__, layout.is_server)):
         raise ClusterError(f'{layout.machine} cannot change to {__version__} now: {why}.')
     if all(r.version != __version__ for r in found.releases()):
-        say('The way back from this release is a backup that the running release has made; see docs/upgrade.md.')
+        say('The way back from this release is a backup that the running release has made; see `kctl help upgrade`.')
     if layout.machine in found.voting and len(found.membership['voters']) < 3:
         say('With fewer than three servers, the API pauses for some seconds during an upgrade.')
 
@@ -110,7 +110,7 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
             if not survivors([supervisor], POLL_S) or env.clock.monotonic() > deadline:
                 raise ClusterError(
                     f'{step} did not come back; see {layout.data / "logs"}. '
-                    'The previous release may not read the data any more; see "The way back" in docs/upgrade.md.'
+                    'The previous release may not read the data any more; see `kctl help upgrade#the-way-back`.'
                 )
     say(f'✓ {layout.machine} runs {__version__}')
     try:

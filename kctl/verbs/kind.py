@@ -97,7 +97,7 @@ class _Group(Commands):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[0] in ('build', 'completion'):
-            raise CliError(f"Kubeling's kind has no command `{args[0]}`; see docs/from-kind.md")
+            raise CliError(f"Kubeling's kind has no command `{args[0]}`; see `kctl help from-kind`")
         return super().resolve_command(ctx, args)
 
 

@@ -33,7 +33,7 @@ class FleetConfig(Config):
     pods: int = Field(110, ge=1, le=250, description='Pod capacity of each node.')
     devices: tuple[str | dict[str, Any], ...] = Field(
         (),
-        description='Devices of each node: NAME=COUNT or a YAML file, with commas; see docs/devices.md.',
+        description='Devices of each node: NAME=COUNT or a YAML file, with commas; see `kctl help devices`.',
     )
     zones: int = Field(3, ge=1, description='Number of zones that the nodes are spread over.')
     lease_duration_s: int = Field(600, ge=40, description='Duration of node leases. They are renewed four times in it.')

@@ -68,7 +68,7 @@ class NodeConfig(Config):
     ephemeral_storage: str = Field('', description='Local storage capacity; default: that of the disk.')
     pods: int = Field(110, ge=0, le=10_000, description='Maximum number of pods.')
     devices: tuple[str | dict[str, Any], ...] = Field(
-        (), description='Devices for ResourceClaims: NAME=COUNT or a YAML file, with commas; see docs/devices.md.'
+        (), description='Devices for ResourceClaims: NAME=COUNT or a YAML file, with commas; see `kctl help devices`.'
     )
     labels: dict[str, str] = Field(default_factory=dict, description='Additional node labels: a=b,c=d.')
     register_with_taints: tuple[str, ...] = Field(

@@ -30,7 +30,7 @@ SHARES = {
     'custom-updates': 0.05,
 }
 """The generated categories, and how they share the requests of a seed."""
-DOCUMENT = sides.ROOT / 'docs' / 'compatibility.md'
+DOCUMENT = sides.ROOT / 'docs' / 'evidence' / 'twin.md'
 HEADING = '\n### Kubernetes '
 CORPUS = ('corpus-definitions', 'corpus-objects')
 
@@ -52,7 +52,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add('--requests', type=int, default=2000, help='generated requests for each seed (default: 2000)')
     add('--corpus', type=Path, metavar='DIR', help='a directory with crds.jsonl.gz and manifests.jsonl.gz')
     add('--shrink', type=int, default=20, metavar='N', help='shrink the requests of at most N causes (default: 20)')
-    add('--write', action='store_true', help='put the figures into docs/compatibility.md')
+    add('--write', action='store_true', help='put the figures into docs/evidence/twin.md')
     options = parser.parse_args(arguments)
     if unknown := set(options.category) - set(everything):
         parser.error(f'unknown category: {", ".join(sorted(unknown))}')

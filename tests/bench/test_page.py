@@ -7,7 +7,7 @@ from bench import goals, page
 from bench.beside import busy_loops
 from bench.common import CannotRun, Figures, Result
 from bench.contents import SUMMARY, TABLES
-from bench.tables import View, table
+from bench.tables import targets
 
 TEXT = 'before\n<!-- bench ingress -->\nold\n<!-- end -->\nafter\n'
 
@@ -50,16 +50,17 @@ def test_a_caption_names_few_runs_and_a_busy_machine():
 def test_a_missed_target_is_marked_and_a_busy_machine_has_its_own_targets():
     def shown(*argv):
         twice = record(2000, 'wins_per_s', bench='cas', case='16 contenders')
-        return table(View('ops_per_s|wins_per_s'), [twice], goals.goals_of(argv)).splitlines()[-1]
+        return targets(twice, goals.goals_of(argv))
 
-    assert shown() == '| 16 contenders | 2,000 (1,000, ×2) **✗ ≥ 4×** |'
-    assert shown('--beside', '2') == '| 16 contenders | 2,000 (1,000, ×2) ✓ ≥ 1× |'
-    assert shown('--protocol', 'etcd') == '| 16 contenders | 2,000 (1,000, ×2) |'
+    assert shown() == '**✗ ≥ 4×**'
+    assert shown('--beside', '2') == '✓ ≥ 1×'
+    assert shown('--protocol', 'etcd') == ''
 
 
 def test_the_page_has_every_table_as_it_was_measured():
-    text, results = page.PAGE.read_text(), page.stored()
-    assert sorted(block['name'] for block in page.BLOCK.finditer(text)) == sorted(['summary', *TABLES])
+    text = ''.join(file.read_text() for file in page.PAGES)
+    results = page.stored()
+    assert sorted(block['name'] for block in page.BLOCK.finditer(text)) == sorted(['summary', 'targets', *TABLES])
     assert page.written(text, results) == text, 'run `python -m bench page --redraw`'
     assert [row.label for row in SUMMARY if f'| {row.label} |' not in text] == []
 

@@ -59,8 +59,9 @@ def provide(site: Path, requirements: list[str], extra: str = '') -> None:
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp('source')
     for name in PACKAGED:
-        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns('__pycache__'))
-    for name in ('pyproject.toml', 'README.md', 'LICENSE', '.gitignore'):
+        shutil.copytree(ROOT / name, folder / name, symlinks=True, ignore=shutil.ignore_patterns('__pycache__'))
+    shutil.copytree(DOCS, folder / 'docs')
+    for name in ('pyproject.toml', 'README.md', 'CHANGELOG.md', 'LICENSE', '.gitignore'):
         shutil.copy(ROOT / name, folder)
     return folder
 
@@ -105,6 +106,7 @@ def test_the_package_has_the_licence_the_example_and_its_version(wheel: Path) ->
     names = ZipFile(wheel).namelist()
     assert 'kctl/examples/hello.yaml' in names
     assert {f.relative_to(ROOT).as_posix() for f in (ROOT / 'kapi/ui/static').rglob('*.*')} <= set(names)
+    assert {f'kctl/manual/{page.relative_to(ROOT)}' for page in DOCS.rglob('*.md')} <= set(names)
     assert any(name.endswith('licenses/LICENSE') for name in names)
     assert f'-{__version__}-' in wheel.name
     assert not [name for name in names if name.startswith(('tests', 'scripts', 'bench'))]
@@ -126,6 +128,9 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     def typed(command: str) -> str:
         return cluster.run('sh', '-c', f'cd {shlex.quote(str(work))}\n{command}').stdout
 
+    assert typed('kctl help install').startswith('# Installation\n')
+    assert typed('kctl help changelog').startswith('# Change')
+    assert '| `--pods` |' in typed('kctl help flags')
     [test] = blocks((ROOT / 'README.md').read_text(), 'python')
     (work / 'test_web.py').write_text(test)
     assert ' 1 passed' in typed('python -m pytest')

@@ -4,17 +4,27 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
+
+from kctl.main import cli
+from kctl.manual.pages import with_reference
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / 'docs'
-PAGES = sorted([*ROOT.glob('*.md'), *DOCS.rglob('*.md'), *ROOT.glob('examples/**/README.md')])
+PAGES = sorted([*ROOT.glob('*.md'), *DOCS.rglob('*.md'), *ROOT.glob('examples/**/README.md'), ROOT / 'bench/README.md'])
 PACKAGES = sorted(found.parent for found in ROOT.glob('k*/__init__.py'))
 BLOCK = re.compile(r'^ *```(\w*)\n(.*?)^ *```$', re.DOTALL | re.MULTILINE)
 
 
 def name(page: Path) -> str:
     return page.relative_to(ROOT).as_posix()
+
+
+@cache
+def text_of(page: Path) -> str:
+    """A page as its readers see it, with the generated reference."""
+    return with_reference(page.read_text(), cli)
 
 
 def blocks(text: str, language: str) -> list[str]:

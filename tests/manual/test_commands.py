@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.manual import shell
-from tests.manual.pages import PAGES, name, sources, spans
+from tests.manual.pages import PAGES, name, sources, spans, text_of
 from tests.manual.programs import Refused, check
 
 OURS = re.compile(r'(\w+=\S+ |sudo )*(\.venv/bin/)?(kctl |kubectl |python (-m \w|scripts/)|\./scripts/\w)')
@@ -46,7 +46,7 @@ def advice() -> dict[str, str]:
     'kubectl', [False, pytest.param(True, marks=pytest.mark.needs('minutes'))], ids=['others', 'kubectl']
 )
 def test_every_command_parses(kubectl: bool) -> None:
-    found = refusals({name(page): page.read_text() for page in PAGES} | advice(), kubectl=kubectl)
+    found = refusals({name(page): text_of(page) for page in PAGES} | advice(), kubectl=kubectl)
     assert not found, '\n'.join(found)
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.manual.pages import DOCS, PACKAGES, PAGES, ROOT, name, prose, sources, spans
+from kctl.main import VERBS
+from kctl.manual.pages import headings, slug, topics
+from tests.manual.pages import DOCS, PACKAGES, PAGES, ROOT, name, prose, sources, spans, text_of
 
 FOLDERS = '|'.join([*(package.name for package in PACKAGES), 'bench', 'docs', 'examples', 'scripts', 'tests'])
 PATH = re.compile(rf'(?<![\w/.-])(?:\./)?((?:{FOLDERS})/[\w./*-]*[\w*/])(?![\w/]*<)')
@@ -15,20 +18,15 @@ MADE_BY_THE_READER = {
     'examples/monitoring/data',
     'kapi/kinds/GROUP/KIND.py',
     'kapi/server/handlers/rollout.py',
-    'knode/volumes/types/flex.py',
+    'knode/pods/volumes/types/flex.py',
 }
 GENERATED = re.compile(r'<!-- bench .*?<!-- end -->', re.DOTALL)
 """The tables of benchmarks, whose cases have names such as `kstore/get/1`."""
 NUMBER = re.compile(r'\d+(?:[.,]\d+)*')
 
 
-def slug(heading: str) -> str:
-    """The anchor that GitHub makes of a heading."""
-    return re.sub(r'[^\w -]', '', heading).lower().replace(' ', '-')
-
-
 def anchors(page: Path) -> set[str]:
-    return {slug(heading) for heading in re.findall(r'^#+ (.*)', prose(page.read_text()), re.MULTILINE)}
+    return {slug(heading['title']) for heading in headings(text_of(page))}
 
 
 def links(text: str) -> list[str]:
@@ -38,7 +36,7 @@ def links(text: str) -> list[str]:
 
 
 def broken_links(page: Path) -> Iterator[str]:
-    for link in links(page.read_text()):
+    for link in links(text_of(page)):
         path, _, anchor = link.partition('#')
         target = page.parent / path if path else page
         if not target.exists() or (anchor and anchor not in anchors(target)):
@@ -64,6 +62,7 @@ def test_the_index_lists_every_page_once() -> None:
 def test_every_path_that_a_page_names_exists() -> None:
     named = {(name(page), path) for page in PAGES for path in PATH.findall(GENERATED.sub('', page.read_text()))}
     assert {path for _, path in named} >= MADE_BY_THE_READER
+    assert [path for path in MADE_BY_THE_READER if 'GROUP' not in path and not (ROOT / path).parent.is_dir()] == []
     missing = [f'{page}: {path}' for page, path in named if path not in MADE_BY_THE_READER and not any(ROOT.glob(path))]
     assert not missing, '\n'.join(sorted(missing))
 
@@ -72,10 +71,38 @@ def test_every_page_and_section_that_the_code_names_exists() -> None:
     others = [*ROOT.glob('scripts/**/*.py'), *ROOT.glob('bench/**/*.py'), *ROOT.glob('kapi/addons/*.yaml')]
     missing = []
     for file, text in [*sources(), *((file, file.read_text()) for file in others)]:
-        for section, page in re.findall(r'(?:"([\w ]+)" in )?\bdocs/([a-z-]+\.md)', text) if 'docs/' in text else ():
+        for section, page in (
+            re.findall(r'(?:"([\w ]+)" in )?\bdocs/((?:evidence/)?[a-z-]+\.md)', text) if 'docs/' in text else ()
+        ):
             if not (DOCS / page).exists() or (section and f'# {section}\n' not in (DOCS / page).read_text()):
                 missing.append((name(file), page, section))
     assert missing == []
+
+
+def test_every_topic_and_section_that_help_is_asked_for_exists() -> None:
+    missing = []
+    for file, text in [*sources(), *((page, text_of(page)) for page in PAGES)]:
+        for topic, anchor in re.findall(r'kctl help ([a-z][\w/-]*)(?:#([\w-]+))?', text):
+            if topic in VERBS and not anchor:
+                continue
+            if topic not in topics() or (anchor and anchor not in anchors(ROOT / topics()[topic])):
+                missing.append((name(file), topic, anchor))
+    assert missing == []
+
+
+def pages_in_messages(source: str) -> list[str]:
+    """The paths of pages in those strings of a module that are no docstrings."""
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    strings = [node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
+    return re.findall(r'\bdocs/[a-z-]+\.md', ' '.join(map(str, strings)))
+
+
+def test_no_message_names_a_file_of_the_manual() -> None:
+    """An installed Kubeling has no `docs` folder, so a message says `kctl help TOPIC`."""
+    assert pages_in_messages('"""See docs/a.md."""\nprint(f"{x}: see docs/b.md")') == ['docs/b.md']
+    mentions = [file for file, text in sources() if 'docs/' in text]
+    assert [(name(file), page) for file in mentions for page in pages_in_messages(file.read_text())] == []
 
 
 def test_the_product_has_every_message_that_troubleshooting_quotes() -> None:
@@ -95,7 +122,7 @@ def test_the_product_has_every_constant_that_the_limits_name() -> None:
 def test_every_variable_of_a_component_that_a_page_names_is_a_flag() -> None:
     flags = {
         f'{prefix}_{flag.upper().replace("-", "_")}'
-        for prefix, table in re.findall(r'(?s)Variables: `(\w+)_\*`(.*?)(?=\n## |\Z)', (DOCS / 'flags.md').read_text())
+        for prefix, table in re.findall(r'(?s)Variables: `(\w+)_\*`(.*?)(?=\n## |\Z)', text_of(DOCS / 'flags.md'))
         for flag in re.findall(r'\n\| `--(?:\[no-\])?([\w-]+)', table)
     }
     variable = re.compile(r'\bK(?:API|CONTROL|NODE|SIMULATOR|STORE)_\w+')

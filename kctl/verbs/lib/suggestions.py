@@ -29,7 +29,7 @@ _NODES = '`kctl get nodes` lists the nodes, and `kctl cluster restart --nodes N`
 _NAMING = 'A cluster is chosen by its `--data-dir`; `kctl cluster list` shows those that run.'
 _IMAGES = '`kctl image ls` lists the images on the nodes, and `kctl image load` adds one.'
 HABITS = {
-    'addons': 'DNS, ingress, load balancers, storage and metrics are built in; see docs/addons.md.',
+    'addons': 'DNS, ingress, load balancers, storage and metrics are built in; see `kctl help addons`.',
     'cluster create': _NAMING,
     'cluster delete': _NAMING,
     'cluster info': '`kctl cluster status` shows the components, and `kctl cluster-info` the API server.',

@@ -1,17 +1,13 @@
-"""The tables of `docs/releases.md`, from `kcore/features/table.py`. `python -m scripts.flags` writes them."""
+"""The reference of feature gates and other changes between releases, generated from `kcore/features/table.py`."""
 
 from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 
 from kcore.features.gates import gates_of
 from kcore.features.table import GATES, RELEASES, RULES, Gate
 from kcore.tasks import BadSetting
-
-PAGE = Path(__file__).resolve().parents[2] / 'docs' / 'releases.md'
-MARK = '<!-- The rest of this page is generated: python -m scripts.flags -->\n'
 
 
 def state(name: str, minor: int) -> str:
@@ -50,5 +46,5 @@ def tables() -> Iterator[str]:
         yield from (f'| 1.{minor} | {rule(text, gate)} |' for text, gate in RULES.items() if gate.opens == minor)
 
 
-def page() -> str:
-    return PAGE.read_text().partition(MARK)[0] + MARK + '\n' + '\n'.join(tables()) + '\n'
+def reference() -> str:
+    return '\n'.join(tables())
