@@ -12,25 +12,30 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 
 from kctl.builder import modes
-from kctl.builder.dockerfile import Instruction
+from kctl.builder.budget import ENTRY, OBJECT, Budget
+from kctl.builder.dockerfile import Heredoc, Instruction
 from kctl.builder.errors import BuildError
+from kctl.builder.platforms import Platform
 from kctl.builder.steps import Context, Copy, Download, Files, Inline, Mount, Run, Stage
 from kctl.builder.words import expand
 
 SCRIPTS = '/dev/pipes'
 """The directory in which RUN finds a here-document that is a program."""
+PATH_CHARS_MAX = 4096
+"""The kernel's limit. It also bounds the value of --chmod, which is read again for each file."""
 _OWNER = ('uid', 'gid', 'mode')
 MOUNT_KEYS = {
     'bind': ('from', 'source'),
     'cache': ('from', 'source', 'id', 'sharing', *_OWNER),
     'tmpfs': ('size',),
     'secret': ('source', 'id', 'required', 'env', *_OWNER),
+    'ssh': ('id', 'required', *_OWNER),
 }
 """The keys of each type of mount, besides `type`, `target`, `ro` and `rw`."""
 _ALIASES = {'src': 'source', 'dst': 'target', 'destination': 'target', 'readonly': 'ro', 'readwrite': 'rw'}
 _URL = re.compile(r'https?://')
 _GIT = re.compile(r'git://|ssh://|git@[\w.-]+:|https?://[^#?]*\.git(?:[#?]|$)')
-_SIZE = re.compile(r'(\d{1,15}(?:\.\d+)?) ?([kmgt]?)i?b?', re.IGNORECASE)
+_SIZE = re.compile(r'(\d{1,15}(?:\.\d+)?) ?([kmgt]?)i?b?', re.IGNORECASE | re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +47,16 @@ class Scope:
     origin: Callable[[str], Stage | Context]
     """Resolves the value of `from`. The empty name is the build's context."""
     secrets: Collection[str]
+    budget: Budget
 
     def word(self, text: str) -> str:
-        return expand(text, self.stage.variables, self.instruction.escape)
+        return expand(text, self.stage.variables, self.budget, self.instruction.escape)
 
     def path(self, text: str) -> str:
         """The absolute form of a path that may be relative to the working directory."""
-        return '/' + posixpath.normpath(posixpath.join('/', self.stage.config.get('WorkingDir', ''), text)).lstrip('/')
+        joined = posixpath.join('/', self.stage.config.get('WorkingDir', ''), text)
+        self.budget.spend(len(joined))
+        return _short('/' + posixpath.normpath(joined).lstrip('/'))
 
     def command(self, arguments: tuple[str, ...]) -> list[str]:
         shell = () if self.instruction.is_json else self.stage.config.get('Shell') or ('/bin/sh', '-c')
@@ -59,23 +67,35 @@ def copy(scope: Scope) -> Copy:
     """Raises BuildError."""
     instruction = scope.instruction
     *words, last = instruction.arguments
-    if any(heredoc.word == last for heredoc in instruction.heredocs):
+    heredocs = {heredoc.word: heredoc for heredoc in reversed(instruction.heredocs)}
+    if last in heredocs:
         raise BuildError('a here-document cannot be the destination')
-    sources = tuple(_source(scope, word) for word in words)
+    flags_size = sum(ENTRY + len(value) for values in instruction.flags.values() for value in values)
+    scope.budget.spend(len(words) * (OBJECT + flags_size))
+    sources = tuple(_inline(scope, heredocs[word]) if word in heredocs else _source(scope, word) for word in words)
     if instruction.flag('checksum') and [type(source) for source in sources] != [Download]:
         raise BuildError('--checksum needs a single source, which is a URL')
-    destination, chmod = scope.word(last), scope.word(instruction.flag('chmod'))
+    destination, chmod = scope.word(last), _short(scope.word(instruction.flag('chmod')))
     modes.changed(0, chmod)
     slash = '/' * (posixpath.basename(destination) in {'', '.'})
     return Copy(sources, scope.path(destination).rstrip(slash) + slash, scope.word(instruction.flag('chown')), chmod)
 
 
-def _source(scope: Scope, word: str) -> Files | Inline | Download:
+def _short(text: str) -> str:
+    if len(text) > PATH_CHARS_MAX:
+        raise BuildError(f'{text[:40]}... has more than {PATH_CHARS_MAX} characters')
+    return text
+
+
+def _inline(scope: Scope, heredoc: Heredoc) -> Inline:
+    scope.budget.spend(len(heredoc.raw))
+    if not heredoc.expands:
+        return Inline(heredoc.name, heredoc.text)
+    return Inline(heredoc.name, expand(heredoc.text, scope.stage.variables, scope.budget, quotes=False))
+
+
+def _source(scope: Scope, word: str) -> Files | Download:
     instruction = scope.instruction
-    for heredoc in instruction.heredocs:
-        if heredoc.word == word:
-            text = expand(heredoc.text, scope.stage.variables, quotes=False) if heredoc.expands else heredoc.text
-            return Inline(heredoc.name, text)
     source, is_add = scope.word(word), instruction.name == 'ADD'
     if _GIT.match(source):
         raise BuildError('a Git repository as a source is not supported; clone it with RUN')
@@ -87,7 +107,7 @@ def _source(scope: Scope, word: str) -> Files | Inline | Download:
             raise BuildError('--checksum must be sha256: and 64 hexadecimal digits')
         return Download(source, checksum, instruction.flag('unpack') == 'true')
     return Files(
-        scope.origin(instruction.flag('from')), source, tuple(instruction.flags.get('exclude', ())),
+        scope.origin(instruction.flag('from')), _short(source), tuple(instruction.flags.get('exclude', ())),
         parents=instruction.flag('parents') == 'true', unpack=is_add and instruction.flag('unpack') != 'false',
     )  # fmt: skip
 
@@ -113,7 +133,8 @@ def run(scope: Scope) -> Run:
             arguments = (first.text,)
     mounts = tuple(_mount(scope, text) for text in instruction.flags.get('mount', ()))
     argv, user = tuple(scope.command(arguments)), config.get('User', '')
-    return Run(argv, dict(scope.stage.variables), user, scope.path('.'), mounts, network == 'none', script)
+    platform = str(Platform.named_in(scope.stage.document))
+    return Run(argv, dict(scope.stage.variables), user, scope.path('.'), mounts, network == 'none', script, platform)
 
 
 def fields(text: str) -> dict[str, str]:
@@ -126,44 +147,53 @@ def fields(text: str) -> dict[str, str]:
 
 
 def _mount(scope: Scope, text: str) -> Mount:
+    scope.budget.spend(OBJECT)
     given = {key: value if key == 'from' else scope.word(value) for key, value in fields(text).items()}
     if (kind := given.pop('type', 'bind').lower()) not in MOUNT_KEYS:
         raise BuildError(f'a mount of type {kind} is not supported, only {", ".join(MOUNT_KEYS)}')
     if unknown := sorted(given.keys() - {'target', 'ro', 'rw', *MOUNT_KEYS[kind]}):
         raise BuildError(f'a mount of type {kind} has no option {unknown[0]}')
     target = given.get('target', '')
-    read_only = not _is_true(given, 'rw') if 'rw' in given else _is_true(given, 'ro', kind == 'bind')
+    read_only = not is_true(given, 'rw') if 'rw' in given else is_true(given, 'ro', kind == 'bind')
     mount = Mount(
         kind, target and scope.path(target), read_only, uid=_number(given, 'uid', '0', 10),
         gid=_number(given, 'gid', '0', 10), mode=_number(given, 'mode', '400' if kind == 'secret' else '755', 8),
     )  # fmt: skip
     if kind == 'secret':
         return _secret(scope, mount, given)
+    if kind == 'ssh':
+        if is_true(given, 'required'):
+            raise BuildError('a required mount of type ssh is not supported; pass a key with --secret')
+        return mount
     if mount.target in {'', '/'}:
         raise BuildError('a mount needs a target other than /')
     if kind == 'tmpfs':
-        if not (size := _SIZE.fullmatch(given.get('size', '0'))):
-            raise BuildError(f'size={given["size"]} is not a size such as 64m')
-        return replace(mount, size_bytes=int(float(size[1]) * 1024 ** ' kmgt'.index(size[2].lower() or ' ')))
+        return replace(mount, size_bytes=_size_bytes(given.get('size', '0')))
     if (sharing := given.get('sharing', 'shared').lower()) not in {'shared', 'private', 'locked'}:
         raise BuildError('sharing must be shared, private or locked')
     if kind == 'bind' or given.get('from'):
-        mount = replace(
-            mount, files=Files(scope.origin(given.get('from', '')), given.get('source', '/'), wildcards=False)
-        )
-    return replace(mount, id=given.get('id') or mount.target, locked=sharing != 'shared')
+        files = Files(scope.origin(given.get('from', '')), _short(given.get('source', '/')), wildcards=False)
+        mount = replace(mount, files=files)
+    return replace(mount, id=given.get('id') or posixpath.normpath(target), locked=sharing != 'shared')
+
+
+def _size_bytes(text: str) -> int:
+    if not (size := _SIZE.fullmatch(text)):
+        raise BuildError(f'size={text[:80]} is not a size such as 64m')
+    return int(float(size[1]) * 1024 ** ' kmgt'.index(size[2].lower() or ' '))
 
 
 def _secret(scope: Scope, mount: Mount, given: dict[str, str]) -> Mount:
     if not (name := given.get('source') or given.get('id') or posixpath.basename(mount.target)):
         raise BuildError('a secret needs an id or a target')
-    if _is_true(given, 'required') and name not in scope.secrets:
+    if is_true(given, 'required') and name not in scope.secrets:
         raise BuildError(f'the secret {name} is required; pass --secret id={name},src=FILE')
     target = mount.target or ('' if 'env' in given else f'/run/secrets/{posixpath.basename(name)}')
     return replace(mount, id=name, target=target, read_only=True, variable=given.get('env', ''))
 
 
-def _is_true(given: dict[str, str], key: str, default: bool = False) -> bool:
+def is_true(given: dict[str, str], key: str, default: bool = False) -> bool:
+    """The value of a switch among `fields`. Raises BuildError."""
     if (value := given.get(key, str(default)).lower()) not in {'1', 't', 'true', '0', 'f', 'false'}:
         raise BuildError(f'{key} must be true or false')
     return value[0] in '1t'

@@ -1,7 +1,8 @@
 """Carries out a plan. Each step that the cache does not know runs on the layers below it, and adds one.
 
 A step's key covers the key and the result of the step before it, the step itself, and the content of the files that it
-reads. It covers no secret and no proxy.
+reads. That of a RUN also covers its platform, its network and the names of --add-host, but no secret and no proxy.
+Source: `CacheMap` in BuildKit's solver/llbsolver/ops, and `CacheKey` in its source/http.
 """
 
 from __future__ import annotations
@@ -9,31 +10,34 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import os
+import shutil
 import signal
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import astuple, dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from typing import IO, NamedTuple
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.builder import cache as caches
-from kctl.builder import images, layers, running
+from kctl.builder import hints, images, layers, running
 from kctl.builder.cache import FACTS, Cache, key_of
 from kctl.builder.copying import Copier
-from kctl.builder.errors import BuildError, at
+from kctl.builder.errors import BuildError, DamagedCache, at
 from kctl.builder.forks import forked, isolated
+from kctl.builder.hints import IDS_VARIABLE
 from kctl.builder.images import Image, Layer
 from kctl.builder.inputs import Input, Inputs, Registries
 from kctl.builder.layers import Trees
 from kctl.builder.owners import Owners
 from kctl.builder.progress import Progress
 from kctl.builder.running import Spec, Surroundings, mount_spec
-from kctl.builder.sources import Pick
-from kctl.builder.steps import Copy, Download, Files, Inline, Mount, Run, Stage, Step
+from kctl.builder.sources import Pick, Source
+from kctl.builder.steps import Context, Copy, Download, Files, Inline, Mount, Run, Stage, Step
 from knode.images.layers.overlay import FILES
 from knode.images.layers.tree import remove
 from knode.images.registry.manifests import LAYERS_MAX
@@ -41,7 +45,8 @@ from knode.node.errors import ImageError
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 
-IDS_VARIABLE = 'KUBELING_BUILD_IDS'
+RULES = 2
+"""Part of each step's key. It grows when the builder gives another result for the same step."""
 _EPOCH = '1970-01-01T00:00:00Z'
 
 
@@ -50,8 +55,12 @@ class Options:
     registries: Registries = field(default_factory=Registries)
     around: Surroundings = field(default_factory=Surroundings)
     no_cache: bool = False
-    created: datetime | None = None
-    """The time that the image and its history show in place of the real ones."""
+    no_cache_stages: Collection[str] = ()
+    """The stages whose steps run again even without `no_cache`."""
+    keeps_file_times: bool = False
+    """Whether SOURCE_DATE_EPOCH changes only the times in the configuration."""
+    mount_namespace: str = ''
+    """Builds with different values share no cache mounts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +71,22 @@ class State:
     key: str = ''
     history: tuple[Obj, ...] = ()
     created: str = _EPOCH
+    inherited: int = 0
+    """How many of the layers are those of the base image."""
+
+
+class Result(NamedTuple):
+    """What a step reports besides its changes."""
+
+    links: dict[str, tuple[int, int]]
+    """The new table of `Owners.links`."""
+    stale: bool
+    """Whether a file has changed between its digest and its use."""
+    warnings: list[str]
+
+
+Work = Callable[[layers.Stack, Path], Result]
+"""Does a step on these layers, with its changes going into this draft."""
 
 
 def available_ids() -> Ids:
@@ -107,38 +132,95 @@ class Builder:
         self._trees = Trees(cache, ids)
         self._mounts = cache.root / f'mounts-{ids}'
         self._done: dict[Stage, State] = {}
+        self._epoch: int | None = None
+        self._emptied: set[str] = set()
+        """The ids of the cache mounts that this build has begun anew."""
 
     def build(self, stages: Sequence[Stage]) -> Image:
         """Build the stages of a plan, and return the image of the last."""
         self._prepare()
+        target = stages[-1]
+        self._epoch = target.epoch
+        anew = [stage for stage in stages if self._options.no_cache or stage.name in self._options.no_cache_stages]
+        self._empty_cache_mounts(anew)
         for stage in stages:
-            state, number = self._begin(stage), 0
-            count = sum(step.action is not None for step in stage.steps)
-            for step in stage.steps:
-                if step.action is None:
-                    state = self._after(state, step, None)
-                    continue
-                number += 1
-                with at(step.line), self._progress.step(f'[{f"{stage.name} {number}".lstrip()}/{count}] {step.text}'):
-                    state = self._change(state, step, last=stage is stages[-1] and number == count)
-            self._done[stage] = state
-        state = self._done[stages[-1]]
+            self._done[stage] = self._build_stage(stage, is_target=stage is target, anew=stage in anew)
+        state = self._done[target]
+        if target.epoch is not None and not self._options.keeps_file_times:
+            own = [layers.clamped(self.cache, layer, target.epoch) for layer in state.layers[state.inherited :]]
+            state = replace(state, layers=(*state.layers[: state.inherited], *own))
         if not state.layers:  # a container needs one
             digest, size = images.store(self.cache, [layers.END])
             state = self._after(state, Step(0, '', None), Layer(digest, size, digest))
         rootfs = {'type': 'layers', 'diff_ids': [layer.diff_id for layer in state.layers]}
-        document = stages[-1].document | {'created': self._time(state), 'history': state.history, 'rootfs': rootfs}
+        document = target.document | {'created': self._time(state), 'history': state.history, 'rootfs': rootfs}
         return Image(images.encode(document), state.layers)
+
+    def _build_stage(self, stage: Stage, *, is_target: bool, anew: bool) -> State:
+        state, number = self._begin(stage), 0
+        count = sum(step.action is not None for step in stage.steps)
+        for step in stage.steps:
+            if step.action is None:
+                state = self._after(state, step, None)
+                continue
+            number += 1
+            title = f'[{f"{stage.name} {number}".lstrip()}/{count}] {step.text}'
+            with at(step.line), self._advising(step), self._progress.step(title):
+                state = self._change(state, step, last=is_target and number == count, anew=anew)
+        return state
+
+    @contextmanager
+    def _advising(self, step: Step) -> Iterator[None]:
+        """Add to the error of a step what may be its cause."""
+        try:
+            yield
+        except DamagedCache:
+            raise
+        except BuildError as e:
+            online = isinstance(step.action, Run) and not (step.action.offline or self._options.around.offline)
+            lines = (*self._progress.last_output, str(e))
+            advice = hints.for_failure(lines, machine_network=online, has_range=self._ids is Ids.RANGE)
+            raise BuildError('\n'.join((str(e), *advice)), e.line) from e
+
+    def receive(self, stream: IO[bytes]) -> tuple[Path, Path | None]:
+        """Make a context of a stream. Returns its directory, and the stream's file if that is no archive."""
+        self._prepare()
+        received = self.cache.draft() / self.cache.env.new_uid()
+        with received.open('wb') as file:
+            shutil.copyfileobj(stream, file)
+        directory = self.cache.draft()
+        files = Files(Context(received.parent), received.name, unpack=True)
+
+        def work() -> None:
+            picks = Source(os.open(received.parent, os.O_PATH)).pick(files)
+            self._copy_into(directory, picks, Copy((files,), '/', '0:0'))
+
+        isolated(self._ids, work)
+        if not (directory / received.name).exists():
+            return directory, None
+        (directory / received.name).unlink()
+        return directory, received
 
     def export(self, image: Image, directory: Path) -> None:
         """Copy an image's files into a directory of the machine. They belong to the caller."""
 
         def work() -> None:
-            picks = self._trees.source(image.layers).pick(Files(Stage('', None, {}), '/'))
-            self._copy_into(directory, picks, Copy((), '/', '0:0'))
+            self._copy_into(directory, [self._all_files(image)], Copy((), '/', '0:0'))
 
         directory.mkdir(parents=True, exist_ok=True)
         isolated(self._ids, work)
+
+    def export_archive(self, image: Image, out: IO[bytes]) -> None:
+        """Write an image's files as a tar archive, with their owners."""
+
+        def work() -> None:
+            out.writelines(layers.flatten(self._all_files(image)))
+            out.flush()
+
+        isolated(self._ids, work)
+
+    def _all_files(self, image: Image) -> Pick:
+        return self._trees.source(image.layers).pick(Files(Stage('', None, {}), '/'))[0]
 
     def _prepare(self) -> None:
         """Check once for each cache that the kernel mounts overlays in it."""
@@ -162,38 +244,46 @@ class Builder:
         history, created = base.document.get('history'), str(base.document.get('created') or _EPOCH)
         if not isinstance(history, list) or not history:  # readers expect an entry for each layer, or none at all
             history = [{'created': created} for _ in base.layers]
-        return State(base.layers, key_of([layer.diff_id for layer in base.layers]), tuple(history), created)
+        key = key_of([layer.diff_id for layer in base.layers])
+        return State(base.layers, key, tuple(history), created, inherited=len(base.layers))
 
     def _time(self, state: State) -> str:
-        return _text(self._options.created) if self._options.created else state.created
+        return state.created if self._epoch is None else _text(datetime.fromtimestamp(self._epoch, UTC))
 
     def _after(self, state: State, step: Step, layer: Layer | None) -> State:
         entry = {'created': self._time(state), 'created_by': step.text} | ({} if layer else {'empty_layer': True})
         return replace(state, layers=(*state.layers, layer) if layer else state.layers, history=(*state.history, entry))
 
-    def _change(self, state: State, step: Step, *, last: bool) -> State:
-        """Do a step that may change files, or find its result in the cache. last: no step will run on its layer."""
+    def _change(self, state: State, step: Step, *, last: bool, anew: bool) -> State:
+        """Do a step that may change files, or find its result in the cache.
+
+        last:  no step will run on its layer.
+        anew:  the cache is not asked.
+        """
         assert step.action is not None
         facts, work = self._run(step.action) if isinstance(step.action, Run) else self._copy(step.action)
-        key = key_of(self._ids, state.key, facts)
-        result = {} if self._options.no_cache else self.cache.recall(key)
+        key = key_of(RULES, self._ids, state.key, facts)
+        result = {} if anew else self.cache.recall(key)
         if result and (not result['layer'] or self.cache.has_blob(*result['layer'][:2])):
-            self._progress.say('  cached')
+            self._progress.cached()
         else:
             in_draft = partial(self._in_draft, state.layers, work, keep=not last)
-            made, stale = isolated(self._ids, in_draft, self._progress.output)
-            result = {'layer': made, 'created': _text(self.cache.env.clock.wall())}
+            made, stale, warnings = isolated(self._ids, in_draft, self._progress.output)
+            result = {'layer': made, 'created': _text(self.cache.env.clock.wall()), 'warnings': warnings}
             if not stale:
                 self.cache.record(key, result)
+        for warning in result['warnings']:
+            self._progress.warn(warning)
         layer = Layer(*result['layer']) if result['layer'] else None
         if layer and len(state.layers) == LAYERS_MAX:
             raise BuildError(f'the image would have more than {LAYERS_MAX} layers')
         return self._after(replace(state, key=key_of(key, layer), created=result['created']), step, layer)
 
-    def _in_draft(self, below: Sequence[Layer], work: Work, *, keep: bool) -> tuple[Layer | None, bool]:
+    def _in_draft(self, below: Sequence[Layer], work: Work, *, keep: bool) -> tuple[Layer | None, bool, list[str]]:
         stack, draft = self._trees.stack(below), self.cache.draft()
-        links, stale = work(stack, draft)
-        return self._trees.commit(draft, below, links, keep=keep), stale
+        links, stale, warnings = work(stack, draft)
+        layer = self._trees.commit(draft, below, links, warnings, keep=keep)
+        return layer, stale, warnings
 
     def _input(self, source: Files | Inline | Download) -> Input:
         return self.inputs.of(source, lambda stage: self._done[stage].layers)
@@ -207,14 +297,17 @@ class Builder:
             picks, copier = [pick for found in inputs for pick in found.picks()], Copier(step, stack.owners)
             stack.enter(draft)
             copier.copy(picks)
-            return stack.owners.links, copier.stale
+            return Result(stack.owners.links, copier.stale, copier.warnings)
 
         unpacked = [getattr(source, 'unpack', False) for source in step.sources]
         facts = [found.digest for found in inputs], unpacked, step.destination, step.chown, step.chmod
-        return facts, lambda stack, draft: forked(partial(copy, stack, draft))
+        return facts, lambda stack, draft: Result(*forked(partial(copy, stack, draft)))
 
-    def _copy_into(self, directory: Path, picks: list[Pick], step: Copy) -> bool:
-        """Copy files with a directory as the root. Returns whether they have changed since they were picked."""
+    def _copy_into(self, directory: Path, picks: list[Pick], step: Copy, *, with_top: bool = False) -> bool:
+        """Copy files with a directory as the root. Returns whether they have changed since they were picked.
+
+        with_top:  the destination gets the owner and the mode of the directory that is picked.
+        """
 
         def copy() -> bool:
             copier = Copier(step, Owners(self._ids is not Ids.SINGLE, {}))
@@ -222,6 +315,8 @@ class Builder:
             os.chroot(directory)
             os.chdir('/')
             copier.copy(picks)
+            if with_top:
+                copier.copy_top(picks[0])
             return copier.stale
 
         return bool(forked(copy))
@@ -246,13 +341,14 @@ class Builder:
                     specs.append(spec)
                     stale |= changed
             try:
-                return forked(partial(running.run, step, stack, draft, specs, self._options.around)), stale
+                return Result(forked(partial(running.run, step, stack, draft, specs, self._options.around)), stale, [])
             finally:
                 for entry in kept.values():
                     self.cache.write(entry / FACTS, {'bytes': layers.disk_bytes(entry)})
 
         mounts = [(*astuple(replace(m, files=None)), m in inputs and inputs[m].digest) for m in step.mounts]
-        return (step.argv, step.env, step.user, step.cwd, step.offline, step.script and step.script.text, mounts), run
+        command = step.argv, step.env, step.user, step.cwd, step.script and step.script.text
+        return (command, mounts, step.platform, step.offline, self._options.around.facts), run
 
     def _bind(self, mount: Mount, found: Input, directory: Path) -> tuple[Spec, bool]:
         """A stage's layers if the mount is read-only, else a copy, which has no ignored file and takes any writes."""
@@ -264,24 +360,32 @@ class Builder:
             return mount_spec(
                 directory, mount.target, read_only=True, layers=stacked, sub_path=mount.files.pattern
             ), False
-        stale = self._copy_into(directory, found.picks(), Copy((mount.files,), f'/{FILES}'))
+        stale = self._copy_into(directory, found.picks(), Copy((mount.files,), f'/{FILES}'), with_top=True)
         return mount_spec(directory, mount.target, read_only=mount.read_only, sub_path=FILES), stale
+
+    def _empty_cache_mounts(self, stages: Sequence[Stage]) -> None:
+        """Give the cache mounts of these stages new entries. Another build may still use the old ones."""
+        commands = [step.action for stage in stages for step in stage.steps if isinstance(step.action, Run)]
+        ids = {self._cache_id(mount) for command in commands for mount in command.mounts if mount.kind == 'cache'}
+        for cache_id in sorted(ids - self._emptied):
+            self.cache.record(key_of('generation', cache_id), {'uid': self.cache.env.new_uid()})
+        self._emptied |= ids
+
+    def _cache_id(self, mount: Mount) -> str:
+        namespace = self._options.mount_namespace
+        return f'{namespace}/{mount.id}' if namespace else mount.id
 
     def _cache_mount(self, mount: Mount, first: Input | None) -> Path:
         """The entry of a cache mount, which is created at its first use."""
-        entry = self._mounts / key_of(mount.id, mount.uid, mount.gid, mount.mode, first and first.digest)
+        cache_id = self._cache_id(mount)
+        generation = self.cache.recall(key_of('generation', cache_id)).values()
+        entry = self._mounts / key_of(cache_id, mount.uid, mount.gid, mount.mode, first and first.digest, *generation)
         if not self.cache.use(entry):
             draft = self.cache.draft()
             self._copy_into(draft, first.picks() if first else [], Copy((), f'/{FILES}/', f'{mount.uid}:{mount.gid}'))
             os.chmod(draft / FILES, mount.mode)
             layers.publish(draft, entry)
         return entry
-
-
-Result = tuple[dict[str, tuple[int, int]], bool]
-"""The new table of `Owners.links`, and whether a file has changed between its digest and its use."""
-Work = Callable[[layers.Stack, Path], Result]
-"""Does a step on these layers, with its changes going into this draft."""
 
 
 def _lock(entry: Path) -> None:

@@ -9,6 +9,7 @@
 
 An entry appears by a rename after it is synced, so a kill or a power cut leaves it whole or absent. Any entry may be
 missing: a record counts only with its blobs, and a tree is unpacked again. Its modification time is its last use.
+Records have checksums, a blob is compared with its digest before it is read, and a tree with its fingerprint.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ import hashlib
 import json
 import os
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 from kcore.env import Env
 from kcore.statefile import Damaged, read_state, seal
-from kctl.builder.errors import BuildError
+from kctl.builder.errors import BuildError, DamagedCache
 from knode.node.linux import host
 
 DIRECTORY_VARIABLE, SIZE_VARIABLE = 'KUBELING_BUILD_CACHE', 'KUBELING_BUILD_CACHE_MB'
@@ -48,7 +49,8 @@ def location() -> Path:
 
 def size_bytes() -> int:
     """The size to which the cache is trimmed. Raises BuildError."""
-    if not (text := os.environ.get(SIZE_VARIABLE) or str(SIZE_MB)).isdecimal():
+    text = os.environ.get(SIZE_VARIABLE) or str(SIZE_MB)
+    if not text.isdecimal() or len(text) > 15:
         raise BuildError(f'{SIZE_VARIABLE} must be a number of megabytes, not {text!r}')
     return int(text) * MB
 
@@ -75,6 +77,7 @@ class Cache:
         self.env, self.root, self._lock = env, root, lock
         self.drafts = root / 'drafts' / env.new_uid()[:8]
         """This build's own directory. It is made by the first `draft`."""
+        self._verified: set[str] = set()
 
     def draft(self) -> Path:
         """A new directory on the cache's file system."""
@@ -100,6 +103,21 @@ class Cache:
         with file.open('rb') as written:
             os.fsync(written.fileno())
         file.rename(self.blob(digest))
+        self._verified.add(digest)
+
+    def verify(self, digests: Iterable[str]) -> None:
+        """Compare blobs with their digests, and remove those that differ. Raises DamagedCache if any did."""
+        damaged = []
+        for digest in sorted(set(digests) - self._verified):
+            with self.blob(digest).open('rb') as file:
+                found = hashlib.file_digest(file, 'sha256').hexdigest()
+            if digest == f'sha256:{found}':
+                self._verified.add(digest)
+            else:
+                self.blob(digest).unlink(missing_ok=True)
+                damaged.append(digest)
+        if damaged:
+            raise DamagedCache(f'the cache had a damaged copy of {", ".join(damaged)}')
 
     def recall(self, key: str) -> dict[str, Any]:
         """A record; empty if it is missing or damaged."""

@@ -10,6 +10,7 @@ import signal
 
 from kcore.meta.objects import Obj
 from kctl.builder.actions import Scope
+from kctl.builder.budget import ENTRY
 from kctl.builder.dockerfile import Instruction
 from kctl.builder.errors import BuildError
 
@@ -35,8 +36,10 @@ def apply(scope: Scope, *, has_command: bool) -> None:
             if not has_command:
                 config.pop('Cmd', None)
         case 'EXPOSE':
-            ports = (port for argument in arguments for word in scope.word(argument).split() for port in _ports(word))
-            config.setdefault('ExposedPorts', {}).update({port: {} for port in ports})
+            for word in (word for argument in arguments for word in scope.word(argument).split()):
+                ports = _ports(word)
+                scope.budget.spend(2 * ENTRY * len(ports))
+                config.setdefault('ExposedPorts', {}).update({port: {} for port in ports})
         case 'VOLUME':
             if not all(paths := [scope.word(argument.strip()) for argument in arguments]):
                 raise BuildError('a volume needs a path')

@@ -19,6 +19,7 @@ from typing import IO
 
 from kctl.builder import modes
 from kctl.builder.errors import BuildError
+from kctl.builder.layers import sparse_warning
 from kctl.builder.owners import ROOT, Owner, Owners
 from kctl.builder.sources import Item, Pick, signature
 from kctl.builder.steps import Copy
@@ -29,6 +30,9 @@ from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
 from knode.images.layers.tar import Entry, TarReader
 from knode.runtime.shim import accounts
 
+ID_MAX = (1 << 32) - 2
+DRAFT = '.kubeling-draft'
+"""The name of a file until it is finished and replaces another."""
 _MODULES = {'bz2': re.compile(rb'BZh[1-9]1AY&SY'), 'lzma': re.compile(rb'\xfd7zXZ\0')}
 """The compressions that archives of ADD may have besides those of layers, by their first bytes."""
 
@@ -49,6 +53,7 @@ class Copier:
         """Where each file with several names was copied to."""
         self.stale = False
         """Whether a file has changed since it was picked."""
+        self.warnings: list[str] = []
         self._modules: dict[str, ModuleType] = {}
         if any(getattr(source, 'unpack', False) for source in step.sources):  # nothing can be imported later
             zstd()
@@ -59,14 +64,40 @@ class Copier:
 
     @cached_property
     def _owner(self) -> Owner | None:
-        """The owner that the step asks for. A number without a group is the group too."""
+        """The owner that the step asks for.
+
+        As in BuildKit, a number without a group is the group too, an unknown user is root, and an unknown group is that
+        of the user.
+        """
+        if not self._step.chown:
+            return None
         user, _, group = self._step.chown.partition(':')
-        user, group = ('0' if name == 'root' else name for name in (user, group))
+        uid, gid = self._account(user, f'{user}:', 'user') or ROOT
+        if group:
+            gid = (self._account(group, f'0:{group}', 'group') or (uid, gid))[1]
+        return uid, gid
+
+    def _account(self, name: str, query: str, kind: str) -> Owner | None:
+        """The ids that the image has for a name or a number; None, with a warning, if it does not know the name."""
+        if name in {'', 'root'}:
+            return ROOT
+        if name.isdecimal():
+            if len(name) > len(str(ID_MAX)) or int(name) > ID_MAX:
+                raise BuildError(f'the {kind} {name[:80]} is past the largest id, {ID_MAX}')
+            return int(name), int(name)
         try:
-            account = accounts.resolve(f'{user}:{group or (user if user.isdecimal() else "")}')
-        except LookupError as e:
-            raise BuildError(str(e)) from None
-        return (account.uid, account.gid) if self._step.chown else None
+            account = accounts.resolve(query)
+        except LookupError:
+            instead = 'root' if kind == 'user' else "the user's group"
+            self.warnings.append(f'the image has no {kind} {name[:80]} yet, so the files belong to {instead}.')
+            return None
+        return account.uid, account.gid
+
+    def copy_top(self, pick: Pick) -> None:
+        """Give the destination the owner, mode and attributes of a picked directory, which `copy` leaves out."""
+        top = pick.items[0]
+        if stat.S_ISDIR(top.stat.st_mode) and top.path != '.':
+            self._put(pick, top, self._step.destination)
 
     def copy(self, picks: list[Pick]) -> None:
         destination = self._step.destination
@@ -123,27 +154,45 @@ class Copier:
 
     def _create(self, pick: Pick, item: Item, path: str) -> bool:
         """Create what is not a directory. Returns False for a further name of a file, and for a device."""
+        if stat.S_ISCHR(item.stat.st_mode) or stat.S_ISBLK(item.stat.st_mode):
+            return False
+        first = self._first_name(item, path)
+        if not os.path.lexists(path):
+            self._make(pick, item, path, first)
+        elif os.path.isdir(path) and not os.path.islink(path):
+            raise BuildError(f'the file {item.path} cannot replace the directory {path}')
+        else:  # in a directory of --output it is the user's earlier file
+            draft = os.path.join(os.path.dirname(path), DRAFT)
+            _discard(draft)
+            try:
+                self._make(pick, item, draft, first)
+                os.rename(draft, path)
+            finally:
+                _discard(draft)
+        return not first
+
+    def _first_name(self, item: Item, path: str) -> str:
+        """The place to which a file with several names has already been copied; empty if there is none."""
         found = item.stat
-        try:
-            os.unlink(path)
-        except FileNotFoundError:
-            pass
-        except IsADirectoryError:
-            raise BuildError(f'the file {item.path} cannot replace the directory {path}') from None
+        if not stat.S_ISREG(found.st_mode) or found.st_nlink == 1:
+            return ''
+        first = self._first_names.setdefault((found.st_dev, found.st_ino), path)
+        return '' if first == path else first
+
+    def _make(self, pick: Pick, item: Item, path: str, first_name: str) -> None:
+        found = item.stat
         if stat.S_ISLNK(found.st_mode):
             os.symlink(item.link, path)
         elif stat.S_ISFIFO(found.st_mode):
             os.mkfifo(path)
-        elif not stat.S_ISREG(found.st_mode):
-            return False
-        elif found.st_nlink > 1 and (first := self._first_names.setdefault((found.st_dev, found.st_ino), path)) != path:
-            os.link(first, path)
-            return False
+        elif first_name:
+            os.link(first_name, path)
         else:
-            with pick.source.open(item) as source, os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT), 'wb') as copy:
+            created = os.open(path, os.O_WRONLY | os.O_CREAT, found.st_mode & 0o777)
+            with os.fdopen(created, 'wb') as copy, pick.source.open(item) as source:
                 shutil.copyfileobj(source, copy, CHUNK_BYTES)
                 self.stale |= signature(os.fstat(source.fileno())) != signature(found)
-        return True
+            self.warnings += sparse_warning(item.path, found)
 
     def _own(self, path: str, owner: Owner, within: str = '') -> bool:
         try:
@@ -188,3 +237,8 @@ class Copier:
                 raise BuildError(f'{item.path} cannot be unpacked, because this Python has no module {name}')
             file = self._modules[name].open(file)
         return _Archive(LayerStream(file, limits.bytes_max(item.stat.st_size)))
+
+
+def _discard(path: str) -> None:
+    with suppress(FileNotFoundError):
+        os.unlink(path)

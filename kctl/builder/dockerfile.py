@@ -24,10 +24,13 @@ FLAGS = {
 }  # fmt: skip
 """Every instruction, with its flags."""
 SWITCHES, REPEATABLE = ('link', 'parents', 'unpack', 'keep-git-dir'), ('mount', 'exclude', 'device')
+COMMENT_HINT = 'A comment needs a line of its own: after an instruction, # is part of its arguments.'
 _DIRECTIVE = re.compile(r'\s*#\s*(syntax|escape|check)\s*=\s*(\S.*)', re.IGNORECASE)
 _FRONTEND = re.compile(r'(?:.*/)?docker/dockerfile(?:-upstream)?(?:[:@].*)?')
 _SHELL_WORD = re.compile(r"""\s*+((?:<<[ \t]*|\\.|'[^']*'|"(?:\\.|[^"\\])*+"|[^\s'"\\])++)""")
 _HEREDOC = re.compile(r'\d*<<(-?+)\s*+([^<]+)')
+_HALF_CHARACTER = re.compile('[\ud800-\udc7f\udd00-\udfff]')
+"""The surrogates that stand for no byte of the file. Only an escape in JSON can make one."""
 _STAGE_NAME = re.compile(r'[a-z][a-z0-9_.-]*')
 
 Lines = Iterator[tuple[int, str]]
@@ -65,6 +68,15 @@ class Instruction:
     def flag(self, name: str, default: str = '') -> str:
         return self.flags.get(name, [default])[0]
 
+    @property
+    def has_stray_comment(self) -> bool:
+        """Whether the instruction seems to end with a comment, which then changes its meaning."""
+        if self.name in {'ARG', 'MAINTAINER', 'ONBUILD'} or self.is_json:
+            return False
+        if self.name in {'RUN', 'CMD', 'ENTRYPOINT', 'HEALTHCHECK'} and not self.arguments[-1].startswith('["'):
+            return False  # the shell drops it
+        return _has_comment(self.text, self.escape)
+
     def with_heredocs(self, command: str) -> str:
         return command + ''.join(f'\n{heredoc.raw}{heredoc.name}' for heredoc in self.heredocs)
 
@@ -87,7 +99,7 @@ def parse(text: str) -> list[Instruction]:
     for number, line in numbered:
         if not _is_blank(line):
             with at(number):
-                instruction = _instruction(_joined(line, numbered, escape).strip(), number, escape)
+                instruction = _explained(_joined(line, numbered, escape).strip(), number, escape)
                 found.append(replace(instruction, heredocs=tuple(_heredocs(instruction, numbered))))
     return found
 
@@ -125,6 +137,20 @@ def _joined(line: str, following: Lines, escape: str) -> str:
 def _first_word(text: str) -> tuple[str, str]:
     word, rest = [*text.split(None, 1), '', ''][:2]
     return word, rest
+
+
+def _has_comment(text: str, escape: str) -> bool:
+    return '#' in text and any(word[0].startswith('#') for word in _words(text, escape))
+
+
+def _explained(text: str, line: int, escape: str) -> Instruction:
+    """Parse an instruction. If that fails and it ends with a comment, the error says so."""
+    try:
+        return _instruction(text, line, escape)
+    except BuildError as e:
+        if _has_comment(text, escape):
+            raise BuildError(f'{e}\n{COMMENT_HINT}') from None
+        raise
 
 
 def _instruction(text: str, line: int, escape: str) -> Instruction:
@@ -243,9 +269,13 @@ def _json(text: str) -> list[str] | None:
         found = json.loads(text) if text.startswith('[') else None
     except (ValueError, RecursionError):
         return None
-    if found is not None and not all(isinstance(item, str) for item in found):
+    if found is None:
+        return None
+    if not all(isinstance(item, str) for item in found):
         raise BuildError('a JSON array may hold only strings')
-    return found
+    if any('\0' in item for item in found):
+        raise BuildError('a string has a NUL character')
+    return [_HALF_CHARACTER.sub('\ufffd', item) for item in found]
 
 
 def _heredocs(instruction: Instruction, following: Lines) -> Iterator[Heredoc]:
@@ -257,11 +287,18 @@ def _heredocs(instruction: Instruction, following: Lines) -> Iterator[Heredoc]:
         words.append(word[1])
         end = word.end()
     for found in filter(None, map(_HEREDOC.fullmatch, words if end == len(instruction.text) else ())):
-        marker, lines = _unquoted(found[2], '\\'), []
-        for _, line in following:
-            if (line.lstrip('\t') if found[1] else line) == marker:
-                break
-            lines.append(f'{line}\n')
-        else:
-            raise BuildError(f'the here-document {marker} has no end')
-        yield Heredoc(found[0], marker, ''.join(lines))
+        marker = _unquoted(found[2], '\\')
+        yield Heredoc(found[0], marker, _lines_until(marker, following, indented=bool(found[1])))
+
+
+def _lines_until(marker: str, following: Lines, *, indented: bool) -> str:
+    """The text of a here-document. indented: tabs may stand before the marker that ends it."""
+    lines: list[str] = []
+    near_miss = ''
+    for number, line in following:
+        if (line.lstrip('\t') if indented else line) == marker:
+            return ''.join(lines)
+        if line.strip() == marker and not near_miss:
+            near_miss = f'; line {number} would end it without the white space around {marker}'
+        lines.append(f'{line}\n')
+    raise BuildError(f'the here-document {marker} has no end{near_miss}')

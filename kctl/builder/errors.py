@@ -18,6 +18,10 @@ class BuildError(CliError):
         self.line = line
 
 
+class DamagedCache(BuildError):
+    """Damaged entries of the cache were found and removed. The same build can now make or fetch them again."""
+
+
 @contextmanager
 def at(line: int) -> Iterator[None]:
     """Turn the failures of a block into a BuildError with this line, unless they have one."""

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, NoReturn
 
 from kcore import linux
-from kctl.builder.errors import BuildError, at
+from kctl.builder.errors import BuildError, DamagedCache, at
 from knode.node.linux import host, userns
 from knode.runtime.shim import kernel
 
@@ -63,7 +63,8 @@ def _fork(
         raise BuildError(f'a process of the builder ended with {f"signal {-code}" if code < 0 else f"code {code}"}')
     answer = json.loads(text)
     if 'error' in answer:
-        raise BuildError(answer['error'])
+        kind = DamagedCache if answer.get('damaged') else BuildError
+        raise kind(answer['error'])
     return answer['value']
 
 
@@ -88,7 +89,7 @@ def _be_child(
                 _RESULT[:] = [result]
                 answer = {'value': work()}
         except BuildError as e:
-            answer = {'error': str(e)}
+            answer = {'error': str(e), 'damaged': isinstance(e, DamagedCache)}
         except Exception as e:
             answer = {'error': f'unexpected {type(e).__name__}: {e}'}
         host.write_all(result, json.dumps(answer).encode())

@@ -18,6 +18,7 @@ from typing import IO, NamedTuple
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.builder.cache import Cache, key_of, location, opened
+from kctl.builder.platforms import Platform
 from knode.images.archive import ArchivedImage, Member, open_archive
 from knode.images.reference import Reference, parse
 from knode.images.registry import manifests
@@ -36,6 +37,8 @@ class Layer(NamedTuple):
 class Image:
     config_text: bytes
     layers: tuple[Layer, ...]
+    pulled_as: str = ''
+    """The digest that its name had at the registry; empty if it was not pulled."""
 
     @property
     def id(self) -> str:
@@ -46,16 +49,22 @@ class Image:
         return manifests.decode(self.config_text, 'configuration')
 
 
-def keep(cache: Cache, image: Image, name: Reference, pulled_for: str = '') -> None:
-    """Record an image under a name. pulled_for: the architecture that a registry was asked for."""
-    cache.record(key_of('image', name.key, pulled_for), {'config': image.config_text.decode(), 'layers': image.layers})
+def keep(cache: Cache, image: Image, name: Reference, pulled_for: Platform | None = None) -> None:
+    """Record an image under a name. pulled_for: the platform that a registry was asked for."""
+    fact = {'config': image.config_text.decode(), 'layers': image.layers, 'pulled_as': image.pulled_as}
+    cache.record(_key(name, pulled_for), fact)
 
 
-def find(cache: Cache, name: Reference, pulled_for: str = '') -> Image | None:
+def _key(name: Reference, pulled_for: Platform | None) -> str:
+    return key_of('image', name.key, str(pulled_for).removeprefix('linux/') if pulled_for else '')
+
+
+def find(cache: Cache, name: Reference, pulled_for: Platform | None = None) -> Image | None:
     """The image that `keep` has recorded, if the cache still has all of it."""
-    if not (found := cache.recall(key_of('image', name.key, pulled_for))):
+    if not (found := cache.recall(_key(name, pulled_for))):
         return None
-    image = Image(found['config'].encode(), tuple(Layer(*layer) for layer in found['layers']))
+    layers = tuple(Layer(*layer) for layer in found['layers'])
+    image = Image(found['config'].encode(), layers, found.get('pulled_as', ''))
     return image if all(cache.has_blob(layer.digest, layer.size) for layer in image.layers) else None
 
 
@@ -81,13 +90,18 @@ def as_archived(cache: Cache, image: Image, names: Sequence[Reference], digest: 
         yield ArchivedImage(tuple(map(str, names)), digest, image.config_text, config, members, config.platform)
 
 
-def from_archive(cache: Cache, path: Path, architecture: str) -> Image:
+def from_archive(cache: Cache, path: Path, platform: Platform) -> Image:
     """Copy the image of an OCI layout or of `docker save` into the cache. Raises ImageError, OSError."""
     with open_archive(path) as found:
-        image = found[0] if len(found) == 1 else manifests.best(((i.platform, i) for i in found), architecture)
+        image = found[0] if len(found) == 1 else _best(found, platform)
         manifests.check_runnable(image.config, len(image.layers))
         pairs = zip(image.layers, image.config.diff_ids, strict=True)
         return Image(image.config_text, tuple(Layer(*store(cache, blob.chunks()), diff_id) for blob, diff_id in pairs))
+
+
+def _best(found: Sequence[ArchivedImage], platform: Platform) -> ArchivedImage:
+    named = [(Platform.named_in(manifests.decode(image.config_text, 'configuration')), image) for image in found]
+    return platform.best(named) or manifests.best(((image.platform, image) for image in found), platform.architecture)
 
 
 def store(cache: Cache, chunks: Iterable[bytes]) -> tuple[str, int]:
@@ -111,22 +125,29 @@ def manifest(cache: Cache, image: Image) -> bytes:
     return encode({'schemaVersion': 2, 'mediaType': manifests.MANIFESTS[0], 'config': config, 'layers': layers})
 
 
-def write_archive(cache: Cache, image: Image, names: Sequence[Reference], out: IO[bytes]) -> None:
-    """Write an archive that is both an OCI layout and what `docker load` reads."""
+def documents(cache: Cache, image: Image, names: Sequence[Reference]) -> dict[str, bytes]:
+    """The files besides the layers that make both an OCI layout and what `docker load` reads, by their paths.
+
+    Each comes after those that it names.
+    """
     text = manifest(cache, image)
     entry = _descriptor(manifests.MANIFESTS[0], manifests.digest_of(text), len(text))
     named = [
         entry | {'annotations': {'io.containerd.image.name': str(name), 'org.opencontainers.image.ref.name': name.tag}}
         for name in names
     ]
-    paths = [_path(layer.digest) for layer in image.layers]
-    documents = {
+    paths = [blob_path(layer.digest) for layer in image.layers]
+    return {
+        blob_path(image.id): image.config_text,
+        blob_path(entry['digest']): text,
         'oci-layout': encode({'imageLayoutVersion': '1.0.0'}),
+        'manifest.json': encode([{'Config': blob_path(image.id), 'RepoTags': list(map(str, names)), 'Layers': paths}]),
         'index.json': encode({'schemaVersion': 2, 'mediaType': manifests.INDEXES[0], 'manifests': named or [entry]}),
-        'manifest.json': encode([{'Config': _path(image.id), 'RepoTags': list(map(str, names)), 'Layers': paths}]),
-        _path(entry['digest']): text,
-        _path(image.id): image.config_text,
     }
+
+
+def write_archive(cache: Cache, image: Image, names: Sequence[Reference], out: IO[bytes]) -> None:
+    """Write an archive that is both an OCI layout and what `docker load` reads."""
     with tarfile.open(fileobj=out, mode='w|', bufsize=1 << 18) as archive:
 
         def add(name: str, size: int, content: IO[bytes]) -> None:
@@ -134,11 +155,11 @@ def write_archive(cache: Cache, image: Image, names: Sequence[Reference], out: I
             member.size = size
             archive.addfile(member, content)
 
-        for name, data in documents.items():
+        for name, data in documents(cache, image, names).items():
             add(name, len(data), BytesIO(data))
         for layer in dict.fromkeys(image.layers):
             with cache.blob(layer.digest).open('rb') as file:
-                add(_path(layer.digest), layer.size, file)
+                add(blob_path(layer.digest), layer.size, file)
 
 
 def encode(document: object) -> bytes:
@@ -149,5 +170,6 @@ def _descriptor(media_type: str, digest: str, size: int) -> Obj:
     return {'mediaType': media_type, 'digest': digest, 'size': size}
 
 
-def _path(digest: str) -> str:
+def blob_path(digest: str) -> str:
+    """The place of a blob in an OCI layout."""
     return f'blobs/{digest.replace(":", "/")}'

@@ -14,25 +14,22 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import unquote, urlsplit
 
-from kctl.builder import images
+from kctl.builder import credentials, images
 from kctl.builder.cache import Cache, key_of
 from kctl.builder.errors import BuildError
 from kctl.builder.forks import isolated
 from kctl.builder.images import Image, Layer
 from kctl.builder.layers import Trees
+from kctl.builder.platforms import Platform
 from kctl.builder.progress import Progress
 from kctl.builder.sources import Digests, Pick, Source
 from kctl.builder.steps import Context, Download, Files, Inline, Stage
-from knode.images.reference import parse
-from knode.images.registry import manifests
+from knode.images.reference import Reference, parse
 from knode.node.linux import host
 from knode.node.linux.userns import Ids
 
 if TYPE_CHECKING:
     from kctl.builder.remote import Remote
-
-ARCHIVE = 'oci-layout://'
-"""The prefix of an image that is read from a directory or an archive."""
 
 
 class Input(NamedTuple):
@@ -65,20 +62,34 @@ class Inputs:
 
         return Remote(self._cache, Hosts.of(self._registries.mirrors, self._registries.insecure), self._progress)
 
-    def image(self, text: str, architecture: str) -> Image:
-        """An image that was built with this name, or else that of the registry."""
-        if text.startswith(ARCHIVE):
-            return images.from_archive(self._cache, Path(text.removeprefix(ARCHIVE)), architecture)
-        name = parse(text)
-        if not self._registries.always_pull:
-            own = images.find(self._cache, name)
-            if own and manifests.config(own.config_text).platform == f'linux/{architecture}':
-                return own
-            if known := images.find(self._cache, name, architecture):
-                return known
+    def image(self, source: str | Path, platform: Platform) -> Image:
+        """The image of an archive, or one that was built with this name, or else that of the registry."""
+        if isinstance(source, Path):
+            return images.from_archive(self._cache, source, platform)
+        name = parse(source)
+        if self._registries.always_pull:
+            return self._pull(name, platform)
+        own = images.find(self._cache, name)
+        if own and platform.runs(Platform.named_in(own.document)):
+            return own
+        known = images.find(self._cache, name, platform)
+        if known is None:
+            return self._pull(name, platform)
+        return known if name.digest else self._refreshed(name, platform, known)
+
+    def _refreshed(self, name: Reference, platform: Platform, known: Image) -> Image:
+        """The image that a tag names now. The one in the cache stands in only if no registry tells."""
+        try:
+            digest = asyncio.run(self.remote.current_digest(name))
+        except BuildError as e:
+            self._progress.warn(f'{name} is taken from the cache, and may be out of date: {e}')
+            return known
+        return known if digest == known.pulled_as else self._pull(name, platform)
+
+    def _pull(self, name: Reference, platform: Platform) -> Image:
         with self._progress.step(f'pulling {name}'):
-            image = asyncio.run(self.remote.pull(name, architecture))
-        images.keep(self._cache, image, name, architecture)
+            image = asyncio.run(self.remote.pull(name, platform))
+        images.keep(self._cache, image, name, platform)
         return image
 
     def of(self, source: Files | Inline | Download, layers_of: Callable[[Stage], Sequence[Layer]]) -> Input:
@@ -92,7 +103,7 @@ class Inputs:
         return self._of_stage(source, layers_of(source.origin))
 
     def _of_context(self, files: Files, context: Context) -> Input:
-        key = key_of('digests', str(context.directory))
+        key = key_of('context', str(context.directory))
         if context not in self._contexts:
             self._stack.callback(os.close, root := os.open(context.directory, os.O_PATH | os.O_DIRECTORY))
             self._contexts[context] = Source(root, context.ignored), Digests(self._cache.recall(key))
@@ -101,6 +112,8 @@ class Inputs:
         digest = digests.of_picks(picks := source.pick(files))
         if digests.changed:
             self._cache.record(key, digests.saved())
+        for warning in credentials.warnings(digests.recognised):
+            self._progress.warn(warning)
         return Input(digest, lambda: picks)
 
     def _of_stage(self, files: Files, layers: Sequence[Layer]) -> Input:
@@ -108,7 +121,7 @@ class Inputs:
             return Trees(self._cache, self._ids).source(layers).pick(files)
 
         wanted = files.pattern, files.exclude, files.parents, files.wildcards
-        key = key_of('files', self._ids, [layer.diff_id for layer in layers], wanted)
+        key = key_of('stage', self._ids, [layer.diff_id for layer in layers], wanted)
         if not (digest := self._cache.recall(key).get('digest')):
             self._cache.record(key, {'digest': (digest := isolated(self._ids, lambda: Digests().of_picks(picks())))})
         return Input(digest, picks)
@@ -123,11 +136,13 @@ class Inputs:
             raise BuildError(f'the download has the checksum {known["digest"]}, not {source.checksum}')
 
         def write(path: Path) -> None:
+            self._cache.verify([known['digest']])
             shutil.copyfile(self._cache.blob(known['digest']), path)
             os.chmod(path, 0o600)
             os.utime(path, (known['mtime'],) * 2)
 
-        return self._file(unquote(urlsplit(source.url).path), known['digest'], write, unpack=source.unpack)
+        name = unquote(urlsplit(source.url).path).replace('\0', '')
+        return self._file(name, key_of(known['digest'], known['mtime']), write, unpack=source.unpack)
 
     def _file(self, path: str, digest: str, write: Callable[[Path], None], *, unpack: bool) -> Input:
         """A single file, which is written only if its step runs."""

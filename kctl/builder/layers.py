@@ -7,21 +7,22 @@ Source: the OCI layer format; the kernel's filesystems/overlayfs.rst.
 from __future__ import annotations
 
 import errno
+import hashlib
 import os
 import stat
 import tarfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, Any, NamedTuple
 
 from kctl.builder import images
-from kctl.builder.cache import FACTS, Cache
+from kctl.builder.cache import FACTS, MB, Cache, key_of
 from kctl.builder.errors import BuildError
 from kctl.builder.forks import forked
 from kctl.builder.images import Layer
 from kctl.builder.owners import Owner, Owners, attributes
-from kctl.builder.sources import Source
+from kctl.builder.sources import Pick, Source
 from knode.images.layers import limits, overlay
 from knode.images.layers.apply import Applier
 from knode.images.layers.errors import LayerError
@@ -36,6 +37,9 @@ from knode.runtime.shim import mounts
 NAME_CHARS = 24
 """Length of a tree's name. 127 of them must fit into the options of one mount."""
 END = bytes(2 * BLOCK)
+HOLES_BYTES_MAX = 100 * MB
+"""A sparse file with more bytes in its holes gets a warning."""
+_XATTR = 'SCHILY.xattr.'
 _KINDS = {
     stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE,
     stat.S_IFIFO: tarfile.FIFOTYPE, stat.S_IFCHR: tarfile.CHRTYPE, stat.S_IFBLK: tarfile.BLKTYPE,
@@ -70,14 +74,34 @@ class Trees:
         """The layers' directories. Those that are missing are unpacked."""
         stack = Stack([], Owners(self._real, {}))
         for layer, tree in zip(layers, self._paths(layers), strict=True):
-            if not (self._cache.use(tree) and (facts := self._cache.read(tree / FACTS))):
+            facts = self._facts(tree)
+            if not facts:
+                self._cache.verify([layer.digest])
                 draft = self._cache.draft()
                 facts = forked(partial(self._unpack, layer, stack, draft))
-                if tree.exists() and not self._cache.read(tree / FACTS):  # damaged
+                if tree.exists() and not self._facts(tree):  # damaged
                     tree.rename(self._cache.draft() / 'damaged')
                 self._add(draft, tree, facts)
             stack = Stack([tree, *stack.trees], Owners(self._real, facts['links']))
         return stack
+
+    def _facts(self, tree: Path) -> dict[str, Any]:
+        """What is recorded of a tree; empty if it is missing, or if any of its files has changed since it was made.
+
+        A build looks at the files of each tree once. It notes that among its drafts, since each step is a new process.
+        """
+        facts = self._cache.read(tree / FACTS) if self._cache.use(tree) else {}
+        if 'fingerprint' not in facts:
+            return {}
+        checked = self._checked(facts['fingerprint'])
+        if not checked.exists():
+            if _fingerprint(tree / FILES) != facts['fingerprint']:
+                return {}
+            self._cache.write(checked, {})
+        return facts
+
+    def _checked(self, fingerprint: str) -> Path:
+        return self._cache.drafts / f'checked-{fingerprint}'
 
     def source(self, layers: Sequence[Layer]) -> Source:
         """The files of a stage, for reading."""
@@ -85,14 +109,17 @@ class Trees:
         mount = {'source': empty, 'sub_path': '', 'layers': stack.directories}
         return Source(next(mounts.separate([mount])) if layers else os.open(empty, os.O_PATH), owners=stack.owners)
 
-    def commit(self, draft: Path, below: Sequence[Layer], links: dict[str, Owner], *, keep: bool) -> Layer | None:
+    def commit(
+        self, draft: Path, below: Sequence[Layer], links: dict[str, Owner], warnings: list[str], *, keep: bool
+    ) -> Layer | None:
         """Make a layer of a step's changes; None if it has made none.
 
-        keep:  the draft becomes the layer's tree, which takes a sync of the whole file system.
+        warnings:  gets those about the layer's files.
+        keep:      the draft becomes the layer's tree, which takes a sync of the whole file system.
         """
         if not os.listdir(draft / FILES):
             return None
-        digest, size = images.store(self._cache, _pack(str(draft / FILES), Owners(self._real, links)))
+        digest, size = images.store(self._cache, _pack(str(draft / FILES), Owners(self._real, links), warnings))
         layer = Layer(digest, size, digest)
         if keep:
             self._add(draft, self._paths([*below, layer])[-1], {'bytes': disk_bytes(draft / FILES), 'links': links})
@@ -125,7 +152,9 @@ class Trees:
     def _add(self, draft: Path, tree: Path, facts: dict[str, object]) -> None:
         for name in set(os.listdir(draft)) - {FILES}:
             remove(str(draft / name))
-        self._cache.write(draft / FACTS, facts)
+        fingerprint = _fingerprint(draft / FILES)
+        self._cache.write(draft / FACTS, facts | {'fingerprint': fingerprint})
+        self._cache.write(self._checked(fingerprint), {})
         publish(draft, tree)
 
 
@@ -162,41 +191,112 @@ def disk_bytes(top: Path) -> int:
     )
 
 
-def _pack(top: str, owners: Owners) -> Iterator[bytes]:
+def _fingerprint(top: Path) -> str:
+    """A digest that changes when anything in a directory is written, added or removed. No file is read for it."""
+    summed = hashlib.sha256()
+    for name, found in walk(str(top)):
+        summed.update(b'%b\0%d %d\0' % (os.fsencode(name), found.st_size, found.st_ctime_ns))
+    return summed.hexdigest()
+
+
+def sparse_warning(name: str, found: os.stat_result) -> list[str]:
+    """A warning if a file has large holes, which a layer fills with zeros."""
+    used = found.st_blocks * 512
+    if found.st_size - used <= HOLES_BYTES_MAX or used > found.st_size // 10:
+        return []
+    advice = ' `useradd --no-log-init` avoids it.' if name.endswith(('/lastlog', '/faillog')) else ''
+    return [f'{name} is a sparse file, but takes its full {found.st_size // MB} MB in the image.{advice}']
+
+
+def _pack(top: str, owners: Owners, warnings: list[str]) -> Iterator[bytes]:
     """An overlay's upper directory as the tar archive of a layer."""
-    first_names: dict[int, str] = {}
+    first_names: dict[tuple[int, int], str] = {}
     for name, found in walk(top):
-        path, entry = f'{top}/{name}', tarfile.TarInfo(name)
+        path = f'{top}/{name}'
         if stat.S_ISCHR(found.st_mode) and not found.st_rdev:
             yield _header(tarfile.TarInfo(os.path.join(os.path.dirname(name), f'.wh.{os.path.basename(name)}')))
             continue
         if stat.S_ISSOCK(found.st_mode):
             os.unlink(path)  # the directory stays in the cache, and must equal the archive
             continue
-        entry.type, entry.mode = _KINDS[stat.S_IFMT(found.st_mode)], stat.S_IMODE(found.st_mode)
-        entry.uid, entry.gid = owners.of(path, f'/{name}', found)
-        entry.mtime, entry.devmajor, entry.devminor = (
-            int(found.st_mtime),
-            os.major(found.st_rdev),
-            os.minor(found.st_rdev),
-        )
-        entry.pax_headers = {
-            f'SCHILY.xattr.{key}': value.decode(errors='surrogateescape') for key, value in attributes(path).items()
-        }
+        entry = _entry(name, found, owners.of(path, f'/{name}', found), attributes(path), first_names)
         if entry.issym():
             entry.linkname = os.readlink(path)
-        elif entry.isreg() and found.st_nlink > 1 and (first := first_names.setdefault(found.st_ino, name)) != name:
-            entry.type, entry.linkname = tarfile.LNKTYPE, first
-        elif entry.isreg():
-            entry.size = found.st_size
         yield _header(entry)
         if entry.size:
+            warnings += sparse_warning(f'/{name}', found)
             with Path(path).open('rb', buffering=0) as file:
-                yield from iter(partial(file.read, CHUNK_BYTES), b'')
-            yield bytes(-entry.size % BLOCK)
+                yield from _content(file, entry.size)
         elif entry.isdir() and 'user.overlay.opaque' in os.listxattr(path):
             yield _header(tarfile.TarInfo(f'{name}/.wh..wh..opq'))
     yield END
+
+
+def flatten(pick: Pick) -> Iterator[bytes]:
+    """The content of a picked directory as a tar archive."""
+    first_names: dict[tuple[int, int], str] = {}
+    for item in pick.items[1:]:
+        entry = _entry(item.name, item.stat, item.owner, item.attributes, first_names)
+        if entry.issym():
+            entry.linkname = item.link
+        yield _header(entry)
+        if entry.size:
+            with pick.source.open(item) as file:
+                yield from _content(file, entry.size)
+    yield END
+
+
+def clamped(cache: Cache, layer: Layer, epoch: int) -> Layer:
+    """A layer that a build has made, with `epoch` in place of all later times. It needs no `isolated`."""
+
+    def chunks() -> Iterator[bytes]:
+        with tarfile.open(cache.blob(layer.digest), 'r:', encoding='utf-8') as archive:
+            for entry in archive:
+                entry.mtime = min(int(entry.mtime), epoch)
+                entry.pax_headers = {key: value for key, value in entry.pax_headers.items() if key.startswith(_XATTR)}
+                yield _header(entry)
+                if entry.size and (file := archive.extractfile(entry)):
+                    yield from _content(file, entry.size)
+        yield END
+
+    key = key_of('clamped', layer.diff_id, epoch)
+    blob = cache.recall(key).get('blob')
+    if not blob or not cache.has_blob(*blob):
+        cache.verify([layer.digest])
+        blob = images.store(cache, chunks())
+        cache.record(key, {'blob': blob})
+    return Layer(blob[0], blob[1], blob[0])
+
+
+def _entry(
+    name: str,
+    found: os.stat_result,
+    owner: Owner,
+    extended: Mapping[str, bytes],
+    first_names: dict[tuple[int, int], str],
+) -> tarfile.TarInfo:
+    """The entry of a file, without the target of a symbolic link. first_names: those of the hard links so far."""
+    entry = tarfile.TarInfo(name)
+    entry.type = _KINDS[stat.S_IFMT(found.st_mode)]
+    entry.mode = stat.S_IMODE(found.st_mode)
+    entry.uid, entry.gid = owner
+    entry.mtime = int(found.st_mtime)
+    entry.devmajor = os.major(found.st_rdev)
+    entry.devminor = os.minor(found.st_rdev)
+    entry.pax_headers = {_XATTR + key: value.decode(errors='surrogateescape') for key, value in extended.items()}
+    if entry.isreg():
+        first = first_names.setdefault((found.st_dev, found.st_ino), name) if found.st_nlink > 1 else name
+        if first == name:
+            entry.size = found.st_size
+        else:
+            entry.type = tarfile.LNKTYPE
+            entry.linkname = first
+    return entry
+
+
+def _content(file: IO[bytes], size: int) -> Iterator[bytes]:
+    yield from iter(partial(file.read, CHUNK_BYTES), b'')
+    yield bytes(-size % BLOCK)
 
 
 def _header(entry: tarfile.TarInfo) -> bytes:

@@ -15,6 +15,8 @@ import re2
 
 from kctl.builder.errors import BuildError
 
+PARTS_MAX = 20_000
+"""Limit of the names between slashes in all patterns of a list. Each may need an expression of its own."""
 _PART = re.compile(r'\*\*/?|\\.|\[(?:\\.|[^\]\\])+\]|\[.*|.', re.DOTALL)
 _WILDCARD = re.compile(r'(?:\\.|[^*?[\\])*+[*?[]', re.DOTALL)
 
@@ -61,7 +63,7 @@ def _expression(pattern: str) -> str:
             inner = ''.join(member if member == '-' else literal(member[-1]) for member in members)
             expression.append(f'[{"^" * part.startswith("[^")}{inner}]')
         else:
-            raise BuildError(f'the pattern {pattern} has a [ without a ]')
+            raise BuildError(f'the pattern {pattern[:80]} has a [ without a ]')
     return ''.join(expression)
 
 
@@ -72,6 +74,8 @@ class Patterns:
         """Raises BuildError."""
         texts = [(not line.startswith('!'), line.removeprefix('!').strip()) for line in map(str.strip, lines)]
         rules = [(chosen, posixpath.normpath(text).lstrip('/')) for chosen, text in texts if text]
+        if sum(text.count('/') + 1 for _, text in rules) > PARTS_MAX:
+            raise BuildError(f'the patterns have more than {PARTS_MAX} parts')
         self._runs: list[tuple[bool, Callable[[str], bool]]] = [
             (chosen, _test(f'(?:{"|".join(_expression(text) for _, text in run)})(?:/.*)?'))
             for chosen, run in groupby(rules, key=lambda rule: rule[0])

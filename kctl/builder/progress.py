@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
+import json
 import re
 import sys
 from collections import deque
@@ -22,6 +25,9 @@ class Progress:
     def __init__(self, clock: Clock, *, quiet: bool, secrets: Iterable[bytes] = ()) -> None:
         self._clock, self._quiet = clock, quiet
         self._tail = deque[str](maxlen=TAIL_LINES)
+        self.last_output = deque[str](maxlen=TAIL_LINES)
+        """The last lines that the current step's command has written."""
+        self._warned: set[str] = set()
         self._rest, self._noted_s = b'', 0.0
         masked = set[bytes]()
         for lines in ([line.strip() for line in secret.strip().splitlines()] for secret in secrets):
@@ -34,9 +40,23 @@ class Progress:
         else:
             print(text.encode(errors='replace').decode(), file=sys.stderr, flush=True)
 
+    def warn(self, text: str) -> None:
+        """Show a warning once, also in a quiet build."""
+        if text not in self._warned:
+            self._warned.add(text)
+            self._warning(text.encode(errors='replace').decode())
+
+    def _warning(self, text: str) -> None:
+        print(f'Warning: {text}', file=sys.stderr, flush=True)
+
+    def cached(self) -> None:
+        """Show that the cache has the result of the current step."""
+        self.say('  cached')
+
     @contextmanager
     def step(self, title: str) -> Iterator[None]:
         self._tail.clear()
+        self.last_output.clear()
         title = re.sub(r'\s+', ' ', title)
         self.say(title if len(title) <= TITLE_CHARS else f'{title[: TITLE_CHARS - 3]}...')
         began_s = self._noted_s = self._clock.monotonic()
@@ -73,12 +93,60 @@ class Progress:
             self._rest = self._rest[-kept:]
 
     def _show(self, line: bytes) -> None:
-        self.say(f'  | {_visible(line)}')
+        self.last_output.append(_visible(line))
+        self.say(f'  | {self.last_output[-1]}')
 
     def _flush(self) -> None:
         if self._rest:
             self._show(self._rest)
         self._rest = b''
+
+
+class JsonProgress(Progress):
+    """The same as lines of JSON, in which each step is a vertex. Source: SolveStatus in BuildKit's client/graph.go."""
+
+    def __init__(self, clock: Clock, secrets: Iterable[bytes] = ()) -> None:
+        super().__init__(clock, quiet=False, secrets=secrets)
+        self._vertex: dict[str, object] = {}
+        self._count = 0
+
+    def say(self, text: str) -> None:
+        data = _base64(text.removeprefix('  | ') + '\n')
+        _emit('logs', {'vertex': self._vertex.get('digest'), 'stream': 1, 'data': data, 'timestamp': self._now()})
+
+    def _warning(self, text: str) -> None:
+        _emit('warnings', {'vertex': self._vertex.get('digest'), 'level': 1, 'short': _base64(text)})
+
+    def cached(self) -> None:
+        self._vertex['cached'] = True
+
+    @contextmanager
+    def step(self, title: str) -> Iterator[None]:
+        self.last_output.clear()
+        self._count += 1
+        digest = hashlib.sha256(ascii((self._count, title)).encode()).hexdigest()
+        self._vertex = {'digest': f'sha256:{digest}', 'name': title, 'started': self._now()}
+        _emit('vertexes', self._vertex)
+        try:
+            yield
+        except Exception as e:
+            self._vertex['error'] = str(e)
+            raise
+        finally:
+            self._flush()
+            _emit('vertexes', self._vertex | {'completed': self._now()})
+
+    def _now(self) -> str:
+        return self._clock.wall().isoformat()
+
+
+def _emit(kind: str, entry: dict[str, object]) -> None:
+    fields = {name: value for name, value in entry.items() if value is not None}
+    print(json.dumps({kind: [fields]}), file=sys.stderr, flush=True)
+
+
+def _base64(text: str) -> str:
+    return base64.b64encode(text.encode(errors='replace')).decode()
 
 
 def _visible(line: bytes) -> str:

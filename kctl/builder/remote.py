@@ -9,13 +9,13 @@ import asyncio
 import hashlib
 import os
 import zlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from email.utils import parsedate_to_datetime
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import aiohttp
 import structlog
@@ -27,6 +27,7 @@ from kctl.builder import images
 from kctl.builder.cache import MB, Cache, key_of
 from kctl.builder.errors import BuildError
 from kctl.builder.images import Image, Layer
+from kctl.builder.platforms import Platform
 from kctl.builder.progress import Progress
 from knode.images.reference import Reference
 from knode.images.registry import manifests
@@ -37,11 +38,14 @@ from knode.images.registry.hosts import Endpoint, Hosts
 from knode.images.registry.manifests import Descriptor
 from knode.images.registry.proxies import SOCKS, proxy_of
 from knode.images.registry.puller import DOWNLOADS_MAX
-from knode.images.registry.resolver import resolve
+from knode.images.registry.resolver import Resolved, current_digest, resolve
 from knode.images.registry.routes import add_routes
-from knode.node.errors import RegistryRefused, RegistryUnreachable
+from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 GZIP_LEVEL = 4
+ASKING_S = 10.0
+"""How long a build waits to learn whether a tag has moved, before it takes the image in its cache."""
+T = TypeVar('T')
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,22 +78,47 @@ class Remote:
         logins = keyring.logins(f'{endpoint.host}/{name.repository}') or (None,)
         return [Repository(web, endpoint, name.repository, login, keyring) for login in logins]
 
-    async def pull(self, name: Reference, architecture: str) -> Image:
-        """Pull an image into the cache from the first of the mirrors and the registry that has it."""
+    def _endpoints(self, name: Reference) -> tuple[Endpoint, ...]:
+        try:
+            return self.hosts.endpoints(name.host)
+        except ValueError as e:
+            raise BuildError(f'{name.host} or its mirror is not a valid address: {e}') from e
+
+    async def _from_first(self, name: Reference, ask: Callable[[Repository], Awaitable[T]], failure: str) -> T:
+        """The answer of the first of the mirrors and the registry that gives one. failure: begins the error."""
         refused, unreachable = '', ''
         async with self._web() as web:
-            for endpoint in self.hosts.endpoints(name.host):
+            for endpoint in self._endpoints(name):
                 for repository in await self._repositories(web, endpoint, name):
                     try:
-                        return await self._pull(repository, name, architecture)
+                        return await ask(repository)
                     except RegistryRefused as e:
                         refused = str(e)
                     except RegistryUnreachable as e:
                         unreachable = str(e)
-        raise BuildError(f'{name} cannot be pulled: {refused or unreachable}')
+        raise BuildError(f'{failure}{refused or unreachable}')
 
-    async def _pull(self, repository: Repository, name: Reference, architecture: str) -> Image:
-        resolved, slots, done = await resolve(repository, name, architecture), asyncio.Semaphore(DOWNLOADS_MAX), 0
+    async def current_digest(self, name: Reference) -> str:
+        """The digest that a tag names now."""
+
+        async def ask(repository: Repository) -> str:
+            told = await current_digest(repository, name)
+            return told or manifests.digest_of(await repository.document(f'manifests/{name.target}'))
+
+        try:
+            async with asyncio.timeout(ASKING_S):
+                return await self._from_first(name, ask, '')
+        except TimeoutError:
+            raise BuildError(f'{name.host} did not answer within {ASKING_S:g} s') from None
+
+    async def pull(self, name: Reference, platform: Platform) -> Image:
+        """Pull an image into the cache."""
+        return await self._from_first(name, partial(self._pull, name, platform), f'{name} cannot be pulled: ')
+
+    async def _pull(self, name: Reference, platform: Platform, repository: Repository) -> Image:
+        resolved = await _resolve(repository, name, platform)
+        slots = asyncio.Semaphore(DOWNLOADS_MAX)
+        done = 0
         missing = {b.digest: b for b in resolved.manifest.layers if not self.cache.has_blob(b.digest, b.size)}
 
         def report(count: int) -> None:
@@ -109,15 +138,17 @@ class Remote:
         except ExceptionGroup as e:
             raise causes(e)[0] from e
         pairs = zip(resolved.manifest.layers, resolved.config.diff_ids, strict=True)
-        return Image(resolved.config_text, tuple(Layer(blob.digest, blob.size, diff_id) for blob, diff_id in pairs))
+        layers = tuple(Layer(blob.digest, blob.size, diff_id) for blob, diff_id in pairs)
+        return Image(resolved.config_text, layers, resolved.digest)
 
     async def push(self, image: Image, name: Reference) -> str:
         """Push an image, and return the digest of its manifest."""
         image = replace(image, layers=tuple(map(self._compressed, image.layers)))
+        self.cache.verify(layer.digest for layer in image.layers)
         blobs = [(layer.digest, layer.size) for layer in image.layers] + [images.store(self.cache, [image.config_text])]
         text = images.manifest(self.cache, image)
         async with self._web() as web:
-            repository = (await self._repositories(web, self.hosts.endpoints(name.host)[-1], name))[0]
+            repository = (await self._repositories(web, self._endpoints(name)[-1], name))[0]
             try:
                 for count, (digest, size) in enumerate(blobs, 1):
                     self.progress.note(f'blob {count} of {len(blobs)}')
@@ -142,6 +173,7 @@ class Remote:
 
         known = self.cache.recall(key := key_of('gzip', layer.diff_id)).get('blob')
         if not known or not self.cache.has_blob(*known):
+            self.cache.verify([layer.digest])
             self.progress.note(f'compressing {layer.size // MB} MB')
             self.cache.record(key, {'blob': (known := images.store(self.cache, chunks()))})
         return Layer(known[0], known[1], layer.diff_id)
@@ -166,14 +198,15 @@ class Remote:
 
     async def download(self, url: str, known: dict[str, Any]) -> dict[str, Any]:
         """Download a file into the cache. Returns a record of it, which is `known` if that is still current."""
-        asked = {'If-None-Match': known.get('etag'), 'If-Modified-Since': known.get('modified')}
-        headers = {'User-Agent': USER_AGENT, 'Accept-Encoding': 'identity'} | {k: v for k, v in asked.items() if v}
+        headers = {'User-Agent': USER_AGENT, 'Accept-Encoding': 'identity'}
+        if known.get('etag'):  # a time tells nothing: a roll-back puts an older file in the place of a newer one
+            headers['If-None-Match'] = known['etag']
         path, summed, size = self.cache.draft() / 'blob', hashlib.sha256(), 0
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S)
         try:
             proxy = None if (found := proxy_of(URL(url))) is None or found.scheme in SOCKS else found
             async with self._web() as web, web.http.get(url, headers=headers, timeout=timeout, proxy=proxy) as answer:
-                if answer.status == 304 and known:
+                if answer.status == 304 and known.get('etag'):
                     return known
                 if answer.status != 200:
                     raise BuildError(f'the server answered {answer.status} {answer.reason}')
@@ -187,7 +220,32 @@ class Remote:
         except (aiohttp.ClientError, TimeoutError, ValueError) as e:
             raise BuildError(f'the download failed: {str(e) or type(e).__name__}') from e
         self.cache.add_blob(path, digest := f'sha256:{summed.hexdigest()}')
-        etag, modified, mtime = answer.headers.get('ETag'), answer.headers.get('Last-Modified', ''), 0.0
-        with suppress(ValueError):
-            mtime = parsedate_to_datetime(modified).timestamp()
-        return {'digest': digest, 'size': size, 'etag': etag, 'modified': modified, 'mtime': mtime}
+        mtime = 0.0
+        with suppress(ValueError, OverflowError):
+            mtime = parsedate_to_datetime(answer.headers.get('Last-Modified', '')).timestamp()
+        return {'digest': digest, 'size': size, 'etag': answer.headers.get('ETag'), 'mtime': mtime}
+
+
+@dataclass(frozen=True, slots=True)
+class _ReadAhead:
+    """A repository of which one manifest has been read. Docker Hub counts each request for one as a pull."""
+
+    repository: Repository
+    text: bytes
+
+    async def document(self, path: str) -> bytes:
+        if path == f'manifests/{manifests.digest_of(self.text)}':
+            return self.text
+        return await self.repository.document(path)
+
+
+async def _resolve(repository: Repository, name: Reference, platform: Platform) -> Resolved:
+    """An image's manifest and configuration. A node takes the oldest variant, but a build the one that it is for."""
+    text = await repository.document(f'manifests/{name.target}')
+    digest = manifests.digest_of(text)
+    if name.digest not in {'', digest}:
+        raise ImageError(f'the manifest is {digest} instead of {name.digest}')
+    entries = manifests.entries(manifests.decode(text, 'manifest'))
+    chosen = platform.best((Platform.named_in(manifests.section(entry, 'platform')), entry) for entry in entries)
+    pinned = replace(name, digest=Descriptor.of(chosen).digest if chosen else digest)
+    return replace(await resolve(_ReadAhead(repository, text), pinned, platform.architecture), digest=digest)

@@ -48,13 +48,18 @@ def mount_spec(source: Path, target: str, *, read_only: bool = False, **more: ob
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What every RUN of a build gets, and no key of the cache depends on."""
+    """What every RUN of a build gets."""
 
     secrets: Mapping[str, bytes] = field(default_factory=dict)
     proxies: Mapping[str, str] = field(default_factory=dict)
-    hosts: Sequence[str] = ()
-    """More lines for /etc/hosts."""
+    hosts: Sequence[tuple[str, str]] = ()
+    """More names for /etc/hosts, each with its address."""
     offline: bool = False
+
+    @property
+    def facts(self) -> object:
+        """What a step's key covers of this. As in BuildKit, secrets, proxies and addresses do not count."""
+        return [name for name, _ in self.hosts], self.offline
 
 
 def run(step: Run, stack: Stack, draft: Path, prepared: list[Spec], around: Surroundings) -> dict[str, Owner]:
@@ -68,7 +73,7 @@ def run(step: Run, stack: Stack, draft: Path, prepared: list[Spec], around: Surr
     variables = {m.variable: around.secrets[m.id] for m in step.mounts if m.variable and m.id in around.secrets}
     root = {
         'layers': stack.directories or [str(empty)], 'upper': str(draft / FILES), 'work': str(draft / WORK),
-        'volumes': (), 'user': step.user, 'merge_groups': True,
+        'volumes': (), 'user': step.user, 'merge_groups': not step.user.partition(':')[2],
     }  # fmt: skip
     spec = {
         'argv': step.argv, 'env': {**around.proxies, **step.env, **{k: os.fsdecode(v) for k, v in variables.items()}},
@@ -104,9 +109,10 @@ def _in_memory(step: Run, owners: Owners, draft: Path, around: Surroundings) -> 
         return mount_spec(Path(path), target, read_only=bool(like))
 
     files = tmpfs('files')
-    hosts = (f'127.0.0.1\tlocalhost {HOSTNAME}', '::1\tlocalhost ip6-localhost ip6-loopback', *around.hosts, '')
+    added = [f'{address}\t{name}' for name, address in around.hosts]
+    hosts = (f'127.0.0.1\tlocalhost {HOSTNAME}', '::1\tlocalhost ip6-localhost ip6-loopback', *added, '')
     resolver = host.read_file('/etc/resolv.conf') if os.path.exists('/etc/resolv.conf') else b''
-    made = [file('/etc/hosts', '\n'.join(hosts).encode()), file('/etc/resolv.conf', resolver)]
+    made = [file('/etc/hosts', os.fsencode('\n'.join(hosts))), file('/etc/resolv.conf', resolver)]
     made.append(mount_spec(tmpfs('shm'), '/dev/shm'))  # noqa: S108 — the container's own
     if step.script:
         made.append(file(f'{SCRIPTS}/{step.script.name}', os.fsencode(step.script.text), mode=0o755))

@@ -14,12 +14,15 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import IO, NamedTuple
 
+from kctl.builder import credentials
 from kctl.builder.errors import BuildError
 from kctl.builder.owners import ROOT, Owner, Owners, attributes
 from kctl.builder.patterns import Patterns, has_wildcard, matcher
 from kctl.builder.steps import Files
 from knode.runtime.shim import kernel
 
+DATA_DIRECTORY = '.kubeling'
+"""A cluster's data directory, with its keys, often lies in the project's directory. No pattern brings it back."""
 LINKS_MAX = 255
 KNOWN_MAX = 200_000
 SETTLED_NS = 2_000_000_000
@@ -92,8 +95,13 @@ class Source:
     def _missing(self, name: str) -> BuildError:
         if self._owners:
             return BuildError(f'{name} does not exist in the stage or image')
-        if self._ignored.matches(path := _clean(name)):
-            return BuildError(f'{name} is excluded from the context, by .dockerignore or because it is in .kubeling')
+        path = _clean(name)
+        if DATA_DIRECTORY in path.split('/'):
+            return BuildError(
+                f'{name} is excluded from the context, because {DATA_DIRECTORY} has the keys of a cluster'
+            )
+        if self._ignored.matches(path):
+            return BuildError(f'{name} is excluded from the context by .dockerignore')
         if name.startswith('../') or os.path.islink(self._prefix + path):
             return BuildError(f'{name} leads to no file inside the context')
         return BuildError(f'{name} does not exist in the context')
@@ -123,6 +131,8 @@ class Source:
 
     def _look(self, path: str) -> os.stat_result | None:
         """A file's status; None if it does not exist, or is ignored with all that is in it."""
+        if not self._owners and posixpath.basename(path) == DATA_DIRECTORY:
+            return None
         ignored = self._ignored.matches(path)
         if ignored and not self._ignored.excepts_below(path):
             return None
@@ -130,7 +140,20 @@ class Source:
             found = os.lstat(self._prefix + path)
         except (FileNotFoundError, NotADirectoryError):
             return None
+        except PermissionError:
+            if ignored:
+                return None
+            raise
         return None if stat.S_ISSOCK(found.st_mode) or (ignored and not stat.S_ISDIR(found.st_mode)) else found
+
+    def _names_in(self, directory: str) -> list[str]:
+        """The names in a directory, in order. An ignored one that cannot be read is not searched for exceptions."""
+        try:
+            return sorted(os.listdir(self._prefix + directory))
+        except PermissionError:
+            if directory != '.' and self._ignored.matches(directory):
+                return []
+            raise
 
     def _glob(self, pattern: str) -> list[str]:
         paths = ['']
@@ -140,7 +163,7 @@ class Source:
             paths = [
                 posixpath.join(path, name)
                 for path, real in folders
-                for name in sorted(os.listdir(self._prefix + real))
+                for name in self._names_in(real)
                 if fits(name) and self._look(posixpath.normpath(f'{real}/{name}'))
             ]
         return paths
@@ -180,7 +203,7 @@ class Source:
                 items += pending
                 pending = []
             if is_directory and (not skipped or search(name)):
-                for base in sorted(os.listdir(self._prefix + path), reverse=True):
+                for base in reversed(self._names_in(path)):
                     below = base if path == '.' else f'{path}/{base}'
                     waiting += (
                         [(below, f'{name}/{base}' if name else base, inner)] if (inner := self._look(below)) else []
@@ -206,9 +229,12 @@ class Digests:
     known: dict[str, list[object]] = field(default_factory=dict)
     now_ns: int = 0
     changed: bool = False
+    recognised: dict[str, str] = field(default_factory=dict)
+    """The files with keys or Secrets that the last `of_picks` has met: what each is, by its path."""
 
     def of_picks(self, picks: Sequence[Pick]) -> str:
         """The digest of all that a copy depends on. Times are left out. Raises BuildError, OSError."""
+        self.recognised = {}
         summed = hashlib.sha256()
         for fact in self._facts(picks):
             summed.update(ascii(fact).encode())
@@ -222,15 +248,33 @@ class Digests:
     def _facts(self, picks: Sequence[Pick]) -> Iterator[object]:
         for pick in picks:
             yield pick.name, pick.unpack
+            first_names: dict[tuple[int, int], str] = {}
             for item in pick.items:
-                content = self._of_file(pick.source, item) if stat.S_ISREG(item.stat.st_mode) else item.link
-                yield item.name, item.stat.st_mode, item.owner, item.attributes, content
+                content, first_name = item.link, item.name
+                if stat.S_ISREG(item.stat.st_mode):
+                    content = self._of_file(pick.source, item)
+                    if item.stat.st_nlink > 1:
+                        first_name = first_names.setdefault((item.stat.st_dev, item.stat.st_ino), item.name)
+                yield item.name, first_name, item.stat.st_mode, item.owner, item.attributes, content
 
-    def _of_file(self, source: Source, item: Item) -> object:
-        if (known := self.known.get(item.path)) and known[1:] == signature(item.stat):
-            return known[0]
-        with source.open(item) as file:
-            digest = hashlib.file_digest(file, 'sha256').hexdigest()  # type: ignore[arg-type]
-        if item.stat.st_ctime_ns < self.now_ns - SETTLED_NS:
-            self.known[item.path], self.changed = [digest, *signature(item.stat)], True
-        return digest
+    def _of_file(self, source: Source, item: Item) -> str:
+        known = self.known.get(item.path)
+        if not known or known[2:] != signature(item.stat):
+            known = [*_read(source, item), *signature(item.stat)]
+            if item.stat.st_ctime_ns < self.now_ns - SETTLED_NS:
+                self.known[item.path] = known
+                self.changed = True
+        digest, kind = known[:2]
+        if kind:
+            self.recognised[item.path] = str(kind)
+        return str(digest)
+
+
+def _read(source: Source, item: Item) -> tuple[str, str]:
+    """The digest of a file, and what `credentials` takes it for."""
+    with source.open(item) as file:
+        head = file.read(credentials.HEAD_BYTES)
+        summed = hashlib.sha256(head)
+        while chunk := file.read(credentials.HEAD_BYTES):
+            summed.update(chunk)
+    return summed.hexdigest(), credentials.recognise(item.path, head)

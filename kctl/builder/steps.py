@@ -20,6 +20,10 @@ class Stage:
     variables: dict[str, str] = field(default_factory=dict)
     """The values of ENV and ARG."""
     steps: list[Step] = field(default_factory=list)
+    history_bytes: int = 0
+    """The size of the image's history after these steps."""
+    epoch: int | None = None
+    """SOURCE_DATE_EPOCH: the time that the image shows in place of later ones, in seconds since 1970."""
 
     @property
     def config(self) -> Obj:
@@ -72,7 +76,7 @@ class Copy:
 @dataclass(frozen=True, slots=True)
 class Mount:
     kind: str
-    """bind, cache, tmpfs or secret."""
+    """bind, cache, tmpfs, secret or ssh. The last is optional, and nothing is mounted for it."""
     target: str
     """Empty for a secret that is only a variable."""
     read_only: bool = False
@@ -97,6 +101,7 @@ class Run:
     offline: bool = False
     script: Inline | None = None
     """A here-document that begins with #!, and is run as a file."""
+    platform: str = ''
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from kctl.builder.budget import ENTRY, OBJECT, SCANNED_CHAR, Budget
 from kctl.builder.errors import BuildError
 from kctl.builder.patterns import compiled, literal
 
@@ -19,19 +20,21 @@ _OPERATOR = re.compile(r':?[-+?]|##?|%%?|//?|}')
 _PATTERN_PART = re.compile(r'\\.|.', re.DOTALL)
 
 
-def expand(text: str, variables: Mapping[str, str], escape: str = '\\', *, quotes: bool = True) -> str:
+def expand(text: str, variables: Mapping[str, str], budget: Budget, escape: str = '\\', *, quotes: bool = True) -> str:
     """Replace the variables, and remove quotes and escapes. Raises BuildError.
 
     quotes:  False for a here-document, in which they are ordinary characters.
     """
     try:
-        return _Scanner(text, variables, escape, quotes).until('')
+        budget.spend(ENTRY + SCANNED_CHAR * len(text))
+        return _Scanner(text, variables, budget, escape, quotes).until('')
     except BuildError as e:
         raise BuildError(f'{e}, in {text[:80]!r}') from None
 
 
 class _Scanner:
-    def __init__(self, text: str, variables: Mapping[str, str], escape: str, quotes: bool) -> None:
+    def __init__(self, text: str, variables: Mapping[str, str], budget: Budget, escape: str, quotes: bool) -> None:
+        self._budget = budget
         self._text, self._variables, self._escape, self._quotes = text, variables, escape, quotes
         self._at = self._depth = 0
 
@@ -58,6 +61,7 @@ class _Scanner:
             _check_size(size)
             parts.append(part)
         self._depth = depth
+        self._budget.spend(size)
         return ''.join(parts)
 
     def _take(self) -> str:
@@ -88,15 +92,22 @@ class _Scanner:
         if operator == '}':
             return value
         if operator[0] == '/':
-            return _replace(value, self.until('/', raw=True), self.until('}', raw=True), every=operator == '//')
+            pattern = self._pattern('/', value)
+            return _replace(value, pattern, self.until('}', raw=True), self._budget, every=operator == '//')
         if operator[0] in '#%':
-            return _trim(value, self.until('}', raw=True), operator)
+            return _trim(value, self._pattern('}', value), operator)
         word, is_set = self.until('}'), bool(value) if operator[0] == ':' else name in self._variables
         if operator[-1] == '+':
             return word if is_set else ''
         if operator[-1] == '?' and not is_set:
             raise BuildError(f'{name}: {word or "a value is required"}')
         return value if is_set else word
+
+    def _pattern(self, end: str, value: str) -> str:
+        """The pattern up to the character `end`. Matching it may compare each of its parts with all of the value."""
+        pattern = self.until(end, raw=True)
+        self._budget.spend(OBJECT + (len(pattern) + 1) * (len(value) + ENTRY))
+        return pattern
 
 
 def _check_size(size: int) -> None:
@@ -116,12 +127,13 @@ def _trim(value: str, pattern: str, operator: str) -> str:
     return value[::order][found.end() :][::order] if found else value
 
 
-def _replace(value: str, pattern: str, replacement: str, *, every: bool) -> str:
+def _replace(value: str, pattern: str, replacement: str, budget: Budget, *, every: bool) -> str:
     parts, at = [], 0
     for count, found in enumerate(compiled(''.join(_parts(pattern, greedy=True))).finditer(_valid(value))):
         if count and (not every or found.end() == at):
             break
         _check_size(count * len(replacement))
+        budget.spend(4 * ENTRY)
         parts += [value[at : found.start()], replacement]
         at = found.end()
     return ''.join(parts) + value[at:]

@@ -2,43 +2,57 @@
 
 from __future__ import annotations
 
-import asyncio
-import ipaddress
 import os
-import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 import click
 
-from kcore.contracts import registry
 from kcore.env import Env
 from kctl.builder import build as builds
-from kctl.builder import dockerfile, images
-from kctl.builder.actions import fields
+from kctl.builder import contexts, dockerfile, outputs
+from kctl.builder import flags as build_flags
 from kctl.builder.cache import MB
-from kctl.builder.errors import BuildError, at
-from kctl.builder.inputs import ARCHIVE, Registries
-from kctl.builder.patterns import Patterns
+from kctl.builder.contexts import STANDARD_INPUT
+from kctl.builder.errors import BuildError, DamagedCache, at
+from kctl.builder.flags import Flags
 from kctl.builder.plan import Request, plan
-from kctl.builder.progress import Progress
-from kctl.builder.running import Surroundings
-from kctl.builder.steps import Context
-from kctl.errors import CliError, Refused, Unreachable
-from kctl.verbs.image import NODES, Node, load_images, nodes_of
+from kctl.builder.progress import JsonProgress, Progress
+from kctl.errors import CliError
+from kctl.verbs.image import NODES
+from kctl.verbs.image_delivery import Delivery
+from kctl.verbs.lib.flags import FALSE, listed, together
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from knode.images.reference import DOCKER_HUB, Reference, parse
-from knode.images.registry.manifests import architecture_of
 
-SECRET_BYTES_MAX = 500 << 10
-PROXIES = ('http_proxy', 'https_proxy', 'ftp_proxy', 'no_proxy', 'all_proxy')
-"""Build arguments that every RUN gets without an ARG."""
-ALWAYS_IGNORED = '**/.kubeling'
-"""A cluster's data directory, with its keys, often lies in the project's directory."""
-OUTPUTS = ('oci', 'docker', 'local', 'registry')
+ATTEMPTS_MAX = 5
+"""How often a build begins, if it keeps finding damage in the cache."""
+_IGNORED = 'kctl.image.ignored'
+"""Key of `click.Context.meta`: the flags without effect that were given."""
+_WITHOUT_EFFECT = (
+    '--allow --annotation --attest --cache-from --cache-to --cgroup-parent --cpu-period --cpu-quota --cpu-shares,-c '
+    '--cpuset-cpus --cpuset-mems --isolation --memory,-m --memory-swap --provenance --resource --sbom --security-opt '
+    '--shm-size --ssh --ulimit'
+)
+"""Docker's flags with a value that scripts pass, and that change no file of the image."""
+
+
+def _note_ignored(ctx: click.Context, option: click.Parameter, values: Sequence[str]) -> None:
+    if any(value not in FALSE for value in values):
+        ctx.meta.setdefault(_IGNORED, []).append(option.opts[0])
+
+
+DOCKER_ONLY: Callable[[Any], Any] = together(
+    *(
+        click.option(*names.split(','), multiple=True, hidden=True, expose_value=False, callback=_note_ignored)
+        for names in _WITHOUT_EFFECT.split()
+    ),
+    *(
+        click.option(name, is_flag=True, hidden=True, expose_value=False)
+        for name in ('--compress', '--force-rm', '--rm')
+    ),
+    click.option('--builder', hidden=True, expose_value=False),
+)
 
 
 @click.command('build', cls=Verb)
@@ -56,45 +70,35 @@ OUTPUTS = ('oci', 'docker', 'local', 'registry')
 )  # fmt: skip
 @click.option('--platform', default='', metavar='linux/ARCH', help="Platform of the image. Default: this machine's.")
 @click.option('--network', type=click.Choice(['default', 'host', 'none']), help="RUN has the machine's, or none.")
-@click.option('--add-host', multiple=True, metavar='NAME=ADDRESS', help='Entry of /etc/hosts; may be repeated.')
-@click.option('--no-cache', is_flag=True, help='Run every step again.')
-@click.option('--pull', is_flag=True, help='Ask the registry for base images that the cache has too.')
+@click.option('--add-host', multiple=True, callback=listed, metavar='NAME=ADDRESS', help='Entries of /etc/hosts.')
+@click.option('--no-cache', is_flag=True, help='Run every step again, with empty cache mounts.')
+@click.option('--no-cache-filter', multiple=True, callback=listed, metavar='STAGE', help='The same for these stages.')
+@click.option('--pull', is_flag=True, help='Take base images from their registries only.')
 @click.option('--registry-mirror', multiple=True, metavar='[REGISTRY=]URL', help='A mirror to try first.')
 @click.option('--insecure-registry', multiple=True, metavar='HOST[:PORT]', help='A registry that uses plain HTTP.')
 @click.option(
     '-o', '--output', multiple=True, metavar='type=TYPE,dest=PATH',
-    help='Write an archive (oci, docker; dest may be -) or the files (local); may be repeated.',
+    help='Write the image (oci, docker) or its files (local, tar); dest may be -; may be repeated.',
 )  # fmt: skip
 @click.option('--push', is_flag=True, help='Push the image to the registry in its name.')
 @click.option('--load/--no-load', default=None, help='Load it into the nodes. Default: unless it is pushed or written.')
 @NODES
 @click.option('--iidfile', metavar='FILE', help="Write the image's id to this file.")
+@click.option('--metadata-file', metavar='FILE', help="Write the image's names and digests to this file, as JSON.")
 @click.option('-q', '--quiet', is_flag=True, help="Print only the image's id.")
-@click.option('--progress', type=click.Choice(['auto', 'plain', 'tty', 'quiet']), hidden=True)
-def build(session: Session, directory: str, **flags: Any) -> int:
-    """Build an image from a Dockerfile and the files in DIRECTORY, and load it into the nodes."""
-    env, quiet, file = Env.real(), flags['quiet'] or flags['progress'] == 'quiet', ''
+@click.option('--progress', type=click.Choice(['auto', 'plain', 'tty', 'quiet', 'none', 'rawjson']), hidden=True)
+@DOCKER_ONLY
+def build(session: Session, directory: str, **given: Any) -> int:
+    """Build an image from a Dockerfile and the files in DIRECTORY, and load it into the nodes.
+
+    With - as DIRECTORY, standard input is a tar archive of the files, or a Dockerfile that needs none.
+    """
+    command = _Command(session, Flags(**given), Env.real())
     try:
         with at(0):
-            file = _find_dockerfile(directory, flags['file'])
-            instructions = dockerfile.parse(_read_text(file))
-            options, request = _options(flags), _request(directory, file, flags)
-            delivery = _Delivery.of(session, flags, quiet=quiet)
-            progress = Progress(env.clock, quiet=quiet, secrets=options.around.secrets.values())
-            with builds.builder(env, options, progress) as builder:
-                image = builder.build(plan(instructions, request, builder.inputs.image))
-                progress.say(f'built {", ".join(map(str, delivery.names)) or "an image without a name"}: {image.id}')
-                code = delivery.deliver(builder, image, progress)
-            if flags['iidfile']:
-                with Path(flags['iidfile']).open('w') as out:
-                    out.write(image.id)
+            return command.run(directory)
     except BuildError as e:
-        place = f'{"standard input" if file == "-" else file}:{e.line}: ' if e.line else ''
-        advice = '\n`kctl image prune` empties the cache of the builder.' if 'no space left' in str(e) else ''
-        raise CliError(f'{place}{e}{advice}') from None
-    if quiet and not delivery.uses_standard_output:
-        say(image.id)
-    return code
+        raise CliError(command.explain(e)) from None
 
 
 @click.command('prune', cls=Verb)
@@ -104,196 +108,81 @@ def prune() -> None:
     say(f'Removed {freed / MB:.1f} MB.')
 
 
-def _find_dockerfile(directory: str, given: str | None) -> str:
-    if not os.path.isdir(directory):
-        remote = directory == '-' or '://' in directory or directory.startswith('git@')
-        raise BuildError(f'{directory} is not a directory' + '; only a directory can be the context' * remote)
-    usual = [os.path.normpath(f'{directory}/{name}') for name in ('Dockerfile', 'dockerfile', 'Containerfile')]
-    if not (found := given or next(filter(os.path.exists, usual), '')):
-        raise BuildError(f'there is no Dockerfile in {directory}; name one with -f')
-    return found
-
-
-def _read(file: str, most_bytes: int) -> bytes:
-    with Path(file).open('rb') if file != '-' else os.fdopen(os.dup(0), 'rb') as opened:
-        if len(data := opened.read(most_bytes + 1)) > most_bytes:
-            raise BuildError(f'{file} has more than {most_bytes} bytes')
-    return data
-
-
-def _read_text(file: str) -> str:
-    return dockerfile.decode(_read(file, dockerfile.BYTES_MAX))
-
-
-def _context(directory: str, *own_lists: str) -> Context:
-    """own_lists: files that take the place of the directory's .dockerignore, if they exist."""
-    lists = (*own_lists, f'{directory}/.dockerignore', f'{directory}/.containerignore')
-    found = next(filter(os.path.isfile, lists), '')
-    lines = [line for line in _read_text(found).split('\n') if not line.startswith('#')] if found else []
-    try:
-        Patterns(lines)
-    except BuildError as e:
-        raise BuildError(f'{found}: {e}') from None
-    return Context(Path(directory).resolve(), (ALWAYS_IGNORED, *lines))
-
-
-def _pairs(flag: str, texts: Sequence[str]) -> dict[str, str]:
-    if bad := [text for text in texts if text.find('=') < 1]:
-        raise BuildError(f'--{flag} {bad[0]} is not NAME=VALUE')
-    return dict(text.split('=', 1) for text in texts)
-
-
-def _arguments(texts: Sequence[str]) -> dict[str, str]:
-    """A name without a value takes that of the environment, if there is one."""
-    given = [
-        text if '=' in text else f'{text}={os.environ[text]}' for text in texts if '=' in text or text in os.environ
-    ]
-    return _pairs('build-arg', given)
-
-
-def _request(directory: str, file: str, flags: dict[str, Any]) -> Request:
-    named: dict[str, Context | str] = {}
-    for name, source in _pairs('build-context', flags['build_context']).items():
-        if source.startswith(('docker-image://', ARCHIVE)):
-            named[name] = source.removeprefix('docker-image://')
-        elif os.path.isdir(source):
-            named[name] = _context(source)
-        else:
-            raise BuildError(f'--build-context {name}: {source} is no directory, docker-image:// or {ARCHIVE}')
-    return Request(
-        _context(directory, f'{file}.dockerignore'), architecture_of(os.uname().machine), flags['platform'],
-        flags['target'], _arguments(flags['build_arg']),
-        _pairs('label', [text if '=' in text else f'{text}=' for text in flags['label']]),
-        [fields(text)['id'] for text in flags['secret']], named,
-    )  # fmt: skip
-
-
-def _options(flags: dict[str, Any]) -> builds.Options:
-    arguments, mirrors = _arguments(flags['build_arg']), dict[str, str]()
-    for host, _, url in (mirror.rpartition('=') for mirror in flags['registry_mirror']):
-        mirrors[host or DOCKER_HUB] = f'{mirrors.get(host or DOCKER_HUB, "")} {url}'
-    proxies = {
-        spelled: value
-        for name, value in arguments.items()
-        for spelled in (name.lower(), name.upper())
-        if name.lower() in PROXIES
-    }
-    epoch = arguments.get('SOURCE_DATE_EPOCH') or os.environ.get('SOURCE_DATE_EPOCH', '')
-    if epoch and not (epoch.isdecimal() and len(epoch) <= 10):
-        raise BuildError(f'SOURCE_DATE_EPOCH must be a number of seconds, not {epoch!r}')
-    secrets, hosts = dict(map(_secret, flags['secret'])), [_host(text) for text in flags['add_host']]
-    return builds.Options(
-        Registries(mirrors, flags['insecure_registry'], flags['pull']),
-        Surroundings(secrets, proxies, hosts, flags['network'] == 'none'),
-        flags['no_cache'], datetime.fromtimestamp(int(epoch), UTC) if epoch else None,
-    )  # fmt: skip
-
-
-def _secret(text: str) -> tuple[str, bytes]:
-    given = fields(text)
-    name, kind = given.get('id', ''), given.get('type', '')
-    if not name or given.keys() - {'id', 'type', 'source', 'env'} or kind not in {'', 'file', 'env'}:
-        raise BuildError('--secret needs id=ID, and src=FILE or env=NAME')
-    source = given.get('env') or given.get('source') or name
-    if kind == 'env' or 'env' in given or (not kind and 'source' not in given and name in os.environ):
-        if source not in os.environ:
-            raise BuildError(f'the variable for the secret {name} is not set')
-        return name, os.fsencode(os.environ[source])
-    return name, _read(os.path.expanduser(source), SECRET_BYTES_MAX)
-
-
-def _host(text: str) -> str:
-    name, _, address = text.partition('=' if '=' in text else ':')
-    try:
-        return f'{ipaddress.ip_address(address.strip("[]"))}\t{name}'
-    except ValueError:
-        raise BuildError(f'--add-host {text} is not NAME=ADDRESS') from None
-
-
 @dataclass(slots=True)
-class _Delivery:
-    """Where the image goes. All of it is checked before the build."""
+class _Command:
+    """One run of `kctl image build`. Methods raise BuildError, ImageError and OSError."""
 
-    names: list[Reference]
-    outputs: list[tuple[str, str]]
-    pushed: list[Reference]
-    loaded: list[Reference]
-    nodes: list[Node]
-    quiet: bool
+    session: Session
+    flags: Flags
+    env: Env
+    file: str = ''
+    """What errors call the Dockerfile."""
+    instructions: Sequence[dockerfile.Instruction] = ()
 
-    @classmethod
-    def of(cls, session: Session, flags: dict[str, Any], *, quiet: bool) -> _Delivery:
-        names, outputs = [parse(tag) for tag in dict.fromkeys(flags['tags'])], [_output(o) for o in flags['output']]
-        push = flags['push'] or ('registry', '') in outputs
-        if any(name.digest for name in names):
-            raise BuildError('-t takes no digest')
-        if not names and (push or flags['load'] or flags['nodes']):
-            raise BuildError('the image needs a name; give it one with -t')
-        made = cls(names, outputs, list(names) if push else [], [], [], quiet)
-        asked = flags['load'] or (flags['load'] is None and flags['nodes'])
-        if asked or (names and flags['load'] is None and not (push or outputs)):
-            if asked or session.flags.files() or 'KUBERNETES_SERVICE_HOST' in os.environ:
-                made.find_nodes(session, flags['nodes'])
-            elif not quiet:
-                warn('There is no kubeconfig, so the image will be only in the cache of the builder.')
-        return made
+    def run(self, directory: str) -> int:
+        """Build and deliver the image, and return the exit code."""
+        arguments = build_flags.arguments(self.flags, self.env)
+        request = None if directory == STANDARD_INPUT else self._read(directory, self.flags.file, arguments)
+        wanted = [outputs.parse(text) for text in self.flags.output]
+        options = build_flags.options(self.flags, wanted, arguments)
+        progress = self._progress(list(options.around.secrets.values()))
+        for flag in click.get_current_context().meta.get(_IGNORED, ()):
+            progress.warn(f'{flag} has no effect.')
+        delivery = Delivery(self.session, self.flags, wanted, progress)
+        with builds.builder(self.env, options, progress) as builder:
+            request = request or self._receive(builder, arguments)
+            for _ in range(ATTEMPTS_MAX - 1):
+                try:
+                    return self._attempt(builder, request, delivery, progress)
+                except DamagedCache as e:
+                    progress.warn(f'{e}. It was removed, and the build begins again.')
+            return self._attempt(builder, request, delivery, progress)
 
-    def find_nodes(self, session: Session, wanted: Sequence[str]) -> None:
-        """A name at the cluster's own registry is pushed, since nodes take such a name from there."""
-        try:
-            self.nodes = nodes_of(session, wanted)
-            own = _own_registry(session) if any(name.host.startswith('localhost:') for name in self.names) else ''
-        except (Unreachable, Refused) as e:
-            raise BuildError(f'{e}\nWith --no-load the build needs no cluster.') from None
-        self.pushed = list(dict.fromkeys((*self.pushed, *(name for name in self.names if name.host == own))))
-        self.loaded = [name for name in self.names if name.host != own]
+    def explain(self, error: BuildError) -> str:
+        """The message for an error, with its place and with advice."""
+        lines = [f'{self.file}:{error.line}: {error}' if error.line else str(error)]
+        if 'no space left' in str(error):
+            lines.append('`kctl image prune` empties the cache of the builder.')
+        if any(found.line == error.line and found.has_stray_comment for found in self.instructions):
+            lines.append(dockerfile.COMMENT_HINT)
+        return '\n'.join(lines)
 
-    @property
-    def uses_standard_output(self) -> bool:
-        return any(path == '-' for _, path in self.outputs)
+    def _progress(self, secrets: Sequence[bytes]) -> Progress:
+        if self.flags.progress == 'rawjson' and not self.flags.quiet:
+            return JsonProgress(self.env.clock, secrets)
+        quiet = self.flags.quiet or self.flags.progress in {'quiet', 'none'}
+        return Progress(self.env.clock, quiet=quiet, secrets=secrets)
 
-    def deliver(self, builder: builds.Builder, image: images.Image, progress: Progress) -> int:
-        """Returns the exit code."""
-        for name in self.names:
-            images.keep(builder.cache, image, name)
-        for kind, path in self.outputs:
-            if kind == 'local':
-                builder.export(image, Path(path).resolve())
-            elif kind != 'registry':
-                with Path(path).open('wb') if path != '-' else os.fdopen(os.dup(1), 'wb') as out:
-                    images.write_archive(builder.cache, image, self.names, out)
-        for name in self.pushed:
-            with progress.step(f'pushing {name}'):
-                progress.say(f'  pushed {name.name}@{asyncio.run(builder.inputs.remote.push(image, name))}')
-        if not self.loaded:
-            return 0
-        with images.as_archived(builder.cache, image, self.loaded) as archived:
-            return load_images([archived], self.nodes, progress.say)
+    def _read(self, directory: str, given: str | None, arguments: dict[str, str], called: str = '') -> Request:
+        """Parse the Dockerfile of a context. called: its name in errors, if that is not its path."""
+        file = contexts.find_dockerfile(directory, given)
+        self.file = called or ('standard input' if file == STANDARD_INPUT else file)
+        self.instructions = dockerfile.parse(contexts.text_of(file, directory))
+        return build_flags.request(self.flags, contexts.context(directory, file), arguments)
 
+    def _receive(self, builder: builds.Builder, arguments: dict[str, str]) -> Request:
+        """Read the context from standard input."""
+        given = self.flags.file
+        if given == STANDARD_INPUT:
+            raise BuildError('standard input cannot be both the context and the Dockerfile')
+        with os.fdopen(os.dup(0), 'rb') as stream:
+            directory, plain = builder.receive(stream)
+        if plain is None:
+            inside = os.path.join(directory, os.path.normpath(f'/{given}').lstrip('/')) if given else None
+            return self._read(str(directory), inside, arguments, given or 'Dockerfile')
+        if given:
+            raise BuildError('standard input is no tar archive, so it is the Dockerfile, and -f cannot name another')
+        return self._read(str(directory), str(plain), arguments, 'standard input')
 
-def _output(text: str) -> tuple[str, str]:
-    """The type and the path. A path alone means an archive if it ends with .tar, and else the files."""
-    if '=' not in text:
-        text = f'type={"oci" if text == "-" or text.endswith(".tar") else "local"},"dest={text}"'
-    given = fields(text)
-    kind, path = given.pop('type', ''), given.pop('dest', '')
-    if kind not in OUTPUTS or given or bool(path) == (kind == 'registry') or (kind, path) == ('local', '-'):
-        raise BuildError(f'--output {text} is not supported; use type=oci, docker or local with dest=PATH')
-    if path == '-' and sys.stdout.isatty():
-        raise BuildError('an archive is not written to a terminal')
-    if kind != 'local' and not os.path.isdir(os.path.dirname(path) or '.'):
-        raise BuildError(f'--output: there is no directory {os.path.dirname(path)}')
-    return kind, path
-
-
-def _own_registry(session: Session) -> str:
-    try:
-        found = session.http.get(f'/api/v1/namespaces/{registry.NAMESPACE}/configmaps/{registry.NAME}')
-    except Refused as e:
-        if e.code not in {403, 404}:
-            raise
-        return ''
-    import yaml  # noqa: PLC0415 — few builds need it
-
-    announced = yaml.safe_load(found.get('data', {}).get(registry.KEY, ''))
-    return str(announced.get('host', '')) if isinstance(announced, dict) else ''
+    def _attempt(self, builder: builds.Builder, request: Request, delivery: Delivery, progress: Progress) -> int:
+        stages = plan(self.instructions, request, builder.inputs.image)
+        planned = {step.line for stage in stages for step in stage.steps}
+        for instruction in self.instructions:
+            if instruction.line in planned and instruction.has_stray_comment:
+                progress.warn(f'{self.file}:{instruction.line}: {dockerfile.COMMENT_HINT}')
+        image = builder.build(stages)
+        progress.say(f'built {", ".join(map(str, delivery.names)) or "an image without a name"}: {image.id}')
+        code = delivery.deliver(builder, image)
+        if (self.flags.quiet or self.flags.progress == 'quiet') and not delivery.uses_standard_output:
+            say(image.id)
+        return code

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import io
-import json
 import os
 import shutil
 import subprocess
 import sys
-import tarfile
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -23,9 +21,8 @@ from tests.registry.archives import docker_save
 from tests.registry.content import Entry, directory, link, tar
 from tests.registry.packages import files, without
 from tests.support import subordinate
+from tests.support.builds import ONE_ID, Built
 
-ONE_ID = pytest.param('single', marks=pytest.mark.needs('userns', 'util-linux'))
-ALL_IDS = (ONE_ID, *(pytest.param(ids, marks=pytest.mark.needs('root', 'userns')) for ids in ('range', 'root')))
 TOOLS = ('cp', 'ln', 'mv', 'setpriv', 'stat')
 
 
@@ -41,46 +38,6 @@ def base_archive(tmp_path_factory):
     path = tmp_path_factory.mktemp('base') / 'base.tar'
     path.write_bytes(tar(docker_save(['base:1'], [shell, more], **config)))
     return path
-
-
-@dataclass
-class Built:
-    """An image as a runtime would unpack it, read with `tarfile`."""
-
-    document: dict
-    files: dict[str, tarfile.TarInfo] = field(default_factory=dict)
-    contents: dict[str, bytes] = field(default_factory=dict)
-    layers: list[list[str]] = field(default_factory=list)
-
-    @classmethod
-    def read(cls, path):
-        with tarfile.open(path) as archive:
-            [entry] = json.load(archive.extractfile('manifest.json'))
-            built = cls(json.load(archive.extractfile(entry['Config'])))
-            for name in entry['Layers']:
-                with tarfile.open(fileobj=io.BytesIO(archive.extractfile(name).read())) as layer:
-                    built.layers.append(layer.getnames())
-                    for member in layer:
-                        built._apply(member, layer)
-        return built
-
-    def _apply(self, member, layer):
-        folder, base = os.path.split(name := f'/{member.name}')
-        if base.startswith('.wh.'):
-            gone = f'{folder}/' if base == '.wh..wh..opq' else os.path.join(folder, base[4:])
-            below = gone.rstrip('/') + '/'
-            self.files = {k: v for k, v in self.files.items() if k != gone and not k.startswith(below)}
-        else:
-            self.files[name] = member
-            self.contents[name] = layer.extractfile(member).read() if member.isreg() else b''
-
-    def below(self, folder):
-        """Owner and mode of each file in a folder, as `1:2 644`."""
-        found = {name.removeprefix(f'{folder}/'): m for name, m in self.files.items() if name.startswith(f'{folder}/')}
-        return {name: f'{member.uid}:{member.gid} {member.mode:o}' for name, member in found.items()}
-
-    def lines(self, name):
-        return self.contents[name].decode().splitlines()
 
 
 class Project:
@@ -99,10 +56,10 @@ class Project:
             path.chmod(0o644)
 
     @contextmanager
-    def start(self, *words):
+    def start(self, *words, stdin=None):
         process = subprocess.Popen(
             [*self.prefix, sys.executable, '-m', 'kctl', 'image', *words], cwd=self.context, env=self.env,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+            stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
         )  # fmt: skip
         with process:
             try:
@@ -115,11 +72,19 @@ class Project:
         self.write({'Dockerfile': dockerfile})
         return 'build', '--build-context', f'base=oci-layout://{self.base}', *flags, '.'
 
-    def run(self, *words, code=0):
-        with self.start(*words) as process:
+    def run(self, *words, code=0, stdin=None):
+        with self.start(*words, stdin=stdin) as process:
             self.log = process.stdout.read()
         assert process.returncode == code, self.log
         return self.log
+
+    def cached(self):
+        """For each step of the last build, whether the cache had its result."""
+        lines = pairwise(self.log.splitlines())
+        return [line == '  cached' for before, line in lines if before.startswith('[')]
+
+    def warnings(self):
+        return [line.removeprefix('Warning: ') for line in self.log.splitlines() if line.startswith('Warning: ')]
 
     def build(self, dockerfile, *flags):
         self.run(*self.words(dockerfile, '-o', str(self.folder / 'image.tar'), *flags))

@@ -14,14 +14,13 @@ import sys
 import threading
 from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler
-from itertools import pairwise
 
 import psutil
 import pytest
 
 from tests.hush import hushed
-from tests.kctl.builder.conftest import ALL_IDS
 from tests.registry.content import Entry, digest_of, directory, link, tar
+from tests.support.builds import ALL_IDS
 
 OWNERS = r"""
 FROM base AS first
@@ -214,9 +213,6 @@ COPY last /
 
 
 def test_a_step_runs_again_only_if_what_it_reads_has_changed_or_the_cache_has_lost_it(project):
-    def cached():
-        return [line == '  cached' for before, line in pairwise(project.log.splitlines()) if before.startswith('[')]
-
     project.write({'source': 'a1', 'last': '1'})
     first = project.build(CACHED, '-t', 'app:1')
     project.write({'source': 'a2', 'last': '2'})
@@ -225,7 +221,7 @@ def test_a_step_runs_again_only_if_what_it_reads_has_changed_or_the_cache_has_lo
         tree.write_text('damaged')
     project.env['KUBELING_BUILD_CACHE_MB'] = '0'
     second = project.build(CACHED)
-    assert cached() == [False, False, True, True, False]
+    assert project.cached() == [False, False, True, True, False]
     assert (second.lines('/random'), second.lines('/last')) == (first.lines('/random'), ['2'])
     blobs = {f'sha256:{blob.name}' for blob in project.cache.glob('v1/blobs/*')}
     assert set(first.document['rootfs']['diff_ids']) - blobs == {first.document['rootfs']['diff_ids'][-1]}

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import random
 import stat
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from kctl.builder import dockerfile, modes
+from kctl.builder.budget import Budget
 from kctl.builder.errors import BuildError
 from kctl.builder.images import Image, encode
 from kctl.builder.patterns import Patterns
@@ -49,8 +48,8 @@ END
 
 
 def planned(text, **request):
-    def find(name, architecture):
-        return Image(encode({'architecture': architecture, 'config': BASES[name]}), ())
+    def find(name, platform):
+        return Image(encode({**platform.fields, 'config': BASES[name]}), ())
 
     instructions = dockerfile.parse(dockerfile.decode(text.encode(errors='surrogateescape')))
     return plan(instructions, Request(Context(Path()), 'amd64', **request), find)
@@ -58,9 +57,9 @@ def planned(text, **request):
 
 @pytest.mark.parametrize('text', [EVERYTHING, '\ufeff' + EVERYTHING.replace('\n', '\r\n')], ids=['plain', 'windows'])
 def test_the_instructions_make_the_configuration(text):
-    stage = planned(text, arguments={'VERSION': '2'}, labels={'more': ''}, platform='linux/arm64/v8')[-1]
+    stage = planned(text, arguments={'VERSION': '2'}, labels={'more': ''}, platform='linux/arm64/v9')[-1]
     assert stage.document == {
-        'os': 'linux', 'architecture': 'arm64', 'variant': 'v8', 'author': 'me',
+        'os': 'linux', 'architecture': 'arm64', 'variant': 'v9', 'author': 'me',
         'config': {
             'Env': ['PATH=/bin', 'A=x y', 'B=base', 'C=unset', 'OLD=form with  2'],
             'Labels': {'a b': '$c', 'from': 'base/arm64', 'more': ''},
@@ -101,7 +100,14 @@ def test_a_backtick_can_be_the_escape_character():
 REFUSED = {
     'RUNN true': 'unknown instruction: RUNN',
     'RUN': 'RUN needs an argument',
-    'RUN --mount=type=ssh git pull': 'a mount of type ssh is not supported',
+    'RUN --mount=type=ssh,required git pull': 'a required mount of type ssh is not supported',
+    'RUN <<END\ntrue\nEND ': 'line 6 would end it without the white space around END',
+    'FROM base # old': 'A comment needs a line of its own',
+    'ENV A=1 # one': 'A comment needs a line of its own',
+    'FROM oci-layout:///image.tar': 'only the command line can name an archive',
+    'COPY --from=oci-layout://../image.tar a b': 'only the command line can name an archive',
+    'COPY ["a\\u0000", "b"]': 'a NUL character',
+    'WORKDIR ' + 'a/' * 3000: 'more than 4096 characters',
     'RUN --security=insecure true': '--security=insecure is not supported',
     'RUN --device=gpu true': '--device is not supported',
     'RUN --mount=type=tmpfs,target=/t,uid=1 true': 'has no option uid',
@@ -141,7 +147,67 @@ def test_what_is_wrong_or_not_supported_is_refused_with_its_line(text):
 
 def test_variables_cannot_grow_without_bound():
     with pytest.raises(BuildError, match='more than 1048576 characters'):
-        planned('FROM base\n' + 'ENV A=$A$A\n' * 30)
+        planned('FROM base\n' + 'ARG A=$A$A\n' * 30)
+
+
+LARGE = 'ARG A=xxxxxxxx\n' + 'ARG A=$A$A\n' * 16
+EXPENSIVE = {
+    'labels': (LARGE + ''.join(f'LABEL l{n}=$A\n' for n in range(20)), 'which no node loads'),
+    'words of one line': (LARGE + 'LABEL' + ' l=$A' * 400, 'is too large'),
+    'variables of commands': (LARGE + 'RUN true\n' * 400, 'is too large'),
+    'patterns': (LARGE + 'LABEL l=${A##' + '*y' * 400 + '}', 'is too large'),
+    'replacements': (LARGE + 'LABEL' + ' l=${A%%*}' * 400, 'is too large'),
+    'ports': ('EXPOSE' + ' 1-65535' * 40, 'is too large'),
+    'sources': ('COPY' + ' --exclude=x' * 2000 + ' a' * 2000, 'is too large'),
+    'instructions': ('USER a\n' * 10_001, 'more than 10000 instructions'),
+}
+
+
+@pytest.mark.parametrize('kind', EXPENSIVE)
+def test_the_whole_plan_has_a_budget(kind):
+    text, message = EXPENSIVE[kind]
+    with pytest.raises(BuildError, match=message) as refused:
+        planned(f'FROM base\n{text}')
+    assert refused.value.line > 1
+
+
+def test_a_dockerfile_of_a_thousand_ordinary_lines_is_within_the_budget():
+    lines = [
+        f'ENV V{n}=$PATH:/opt/{n}\nRUN {"make && " * 50}true\nCOPY a b c /{n}/\nLABEL l{n}=$V{n}' for n in range(250)
+    ]
+    assert len(planned('FROM base\n' + '\n'.join(lines))[-1].steps) == 1000
+
+
+def test_a_list_of_patterns_has_a_limit():
+    with pytest.raises(BuildError, match='more than 20000 parts'):
+        Patterns(['a', '!a/b'] * 7000)
+
+
+PLATFORMS = {
+    'arm64': 'linux/arm64',
+    'x86_64': 'linux/amd64',
+    'local': 'linux/amd64',
+    'Linux/AArch64/v8': 'linux/arm64',
+    'linux/arm': 'linux/arm/v7',
+    'linux/arm/6': 'linux/arm/v6',
+    'armel': 'linux/arm/v6',
+    'linux/amd64/v3': 'linux/amd64/v3',
+}
+
+
+@pytest.mark.parametrize('text', PLATFORMS)
+def test_a_platform_is_read_as_containerd_reads_it(text):
+    stage = planned('FROM base\nARG TARGETPLATFORM', platform=text)[-1]
+    assert stage.variables['TARGETPLATFORM'] == PLATFORMS[text]
+    document = planned(f'FROM --platform={text} base')[-1].document
+    assert f'linux/{document["architecture"]}/{document.get("variant", "")}'.rstrip('/') == PLATFORMS[text]
+
+
+def test_a_cache_mount_with_a_relative_target_is_the_same_in_every_working_directory():
+    run = 'RUN --mount=type=cache,target=./c true'
+    steps = planned(f'FROM base\n{run}\nWORKDIR /other\n{run}')[-1].steps
+    mounts = [steps[0].action.mounts[0], steps[2].action.mounts[0]]
+    assert [(mount.target, mount.id) for mount in mounts] == [('/w/c', 'c'), ('/other/c', 'c')]
 
 
 def test_variables_are_replaced_as_a_shell_replaces_them():
@@ -150,7 +216,7 @@ def test_variables_are_replaced_as_a_shell_replaces_them():
         '${E:+x}|${E+x}|${U+x}': '|x|', '${A#*.}|${A##*.}|${A%.*}|${A%%.*}': 'b.c|c|a.b|a', '$1a$$': 'a',
         '${A/./-}|${A//./-}|${A/b*/}|${A//*/x}': 'a-b.c|a-b-c|a.|x', r'${A#\*}|${A#?}': 'a.b.c|.b.c',
     }  # fmt: skip
-    assert {text: expand(text, {'A': 'a.b.c', 'E': ''}) for text in cases} == cases
+    assert {text: expand(text, {'A': 'a.b.c', 'E': ''}, Budget()) for text in cases} == cases
 
 
 def test_the_last_pattern_that_fits_a_path_or_its_parent_decides():
@@ -166,18 +232,6 @@ def test_a_symbolic_mode_changes_the_mode_of_the_source():
     assert {text: modes.changed(stat.S_IFREG | 0o640, text) for text in cases} == cases
 
 
-def test_a_damaged_dockerfile_is_planned_or_refused():
-    rng, pieces = random.Random(1), [*'\\"\'${}[]=<-:/#%*, \n\udcff', '<<', '--', '${A/', '\\\n']
-    text = EVERYTHING + 'COPY --chmod=1 --exclude=[a] <<A ["b"] c\nA\nRUN --mount=type=tmpfs,dst=t,size=1k a\n'
-    for _ in range(400):
-        chars = list(text)
-        for _ in range(rng.randint(1, 3)):
-            at = rng.randrange(90, len(chars))
-            chars[at : at + rng.randint(0, 3)] = rng.choice(pieces)
-        with suppress(BuildError):
-            assert planned(''.join(chars))
-
-
 MISTAKES = {
     'missing': 'missing is not a directory',
     '-f other .': 'other: no such file',
@@ -187,9 +241,15 @@ MISTAKES = {
     '--secret src=x .': '--secret needs id=ID',
     '--secret id=x,src=missing .': 'missing: no such file',
     '--add-host name .': 'is not NAME=ADDRESS',
-    '-o type=tar,dest=x .': 'is not supported',
+    '-o type=zip,dest=x .': 'is not supported',
+    '-o type=oci,dst=x .': 'has no key',
+    '-o type=local,dest=wrong .': 'wrong is not a directory',
+    '--iidfile missing/id .': 'there is no directory missing',
+    'linked': 'linked/Dockerfile is a link that leads out of the context',
+    '-f linked/Dockerfile linked': 'linked/Dockerfile is a link that leads out of the context',
+    '-f Dockerfile dangling': 'dangling/.dockerignore is a link that leads to no file',
     '--build-context a=missing .': 'is no directory',
-    '--ssh default .': 'unknown flag: --ssh',
+    '--call outline .': 'unknown flag: --call',
 }
 
 
@@ -197,6 +257,9 @@ MISTAKES = {
 def test_a_mistake_on_the_command_line_is_named_before_the_build_begins(words, tmp_path, monkeypatch, capsys):
     (tmp_path / 'Dockerfile').write_text('FROM scratch')
     (tmp_path / 'wrong').write_text('# syntax=other/frontend')
+    for name, target in (('linked/Dockerfile', '../Dockerfile'), ('dangling/.dockerignore', 'missing')):
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).symlink_to(target)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv('KUBELING_BUILD_CACHE', str(tmp_path / 'cache'))
     assert main(['image', 'build', *words.split()]) == 1

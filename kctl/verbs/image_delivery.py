@@ -1,0 +1,206 @@
+"""Where the image of `kctl image build` goes: to files, to registries and to the nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import stat
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO
+
+from kcore.contracts import registry
+from kcore.env import Env
+from kctl.builder import images, outputs
+from kctl.builder.build import Builder
+from kctl.builder.cache import Cache
+from kctl.builder.errors import BuildError
+from kctl.builder.flags import Flags
+from kctl.builder.images import Image
+from kctl.builder.outputs import Output
+from kctl.builder.progress import Progress
+from kctl.errors import CliError, Refused, Unreachable
+from kctl.verbs.image import Node, load_images, nodes_of
+from kctl.verbs.lib.session import Session
+from knode.images.reference import Reference, parse
+from knode.images.registry.manifests import digest_of
+from knode.node.errors import os_text
+
+
+class Delivery:
+    """The destinations of an image. All of them are checked before the build. Methods raise CliError, OSError."""
+
+    def __init__(self, session: Session, flags: Flags, wanted: Sequence[Output], progress: Progress) -> None:
+        self._flags = flags
+        self._outputs = wanted
+        self._progress = progress
+        texts = (*flags.tags, *(name for output in wanted for name in output.names))
+        self.names = list(dict.fromkeys(map(parse, texts)))
+        kinds = {output.kind for output in wanted}
+        push = flags.push or outputs.PUSH in kinds
+        load = flags.load
+        if load is None and (flags.nodes or outputs.LOAD in kinds):
+            load = True
+        self._check(needs_name=bool(push or flags.load or flags.nodes))
+        self._pushed = list(self.names) if push else []
+        self._loaded: list[Reference] = []
+        self._nodes: list[Node] = []
+        if not self.names or load is False or (load is None and (push or wanted)):
+            return
+        if flags.load or flags.nodes or session.flags.files() or 'KUBERNETES_SERVICE_HOST' in os.environ:
+            self._find_nodes(session)
+        else:
+            progress.say('There is no kubeconfig, so the image will be only in the cache of the builder.')
+
+    def _check(self, *, needs_name: bool) -> None:
+        if any(name.digest for name in self.names):
+            raise BuildError('-t takes no digest')
+        if needs_name and not self.names:
+            raise BuildError('the image needs a name; give it one with -t')
+        if sum(output.path == outputs.STANDARD_OUTPUT for output in self._outputs) > 1:
+            raise BuildError('only one --output can go to standard output')
+        for flag, path in (('--iidfile', self._flags.iidfile), ('--metadata-file', self._flags.metadata_file)):
+            if path:
+                outputs.check_file(flag, path)
+        for key in (key for output in self._outputs for key in output.ignored):
+            self._progress.warn(f'{key} in --output has no effect.')
+
+    def _find_nodes(self, session: Session) -> None:
+        """A name at the cluster's own registry is pushed, since nodes take such a name from there."""
+        try:
+            self._nodes = nodes_of(session, self._flags.nodes)
+            own = _own_registry(session) if any(name.host.startswith('localhost:') for name in self.names) else ''
+        except (Unreachable, Refused) as e:
+            raise BuildError(f'{e}\nWith --no-load the build needs no cluster.') from None
+        self._pushed = list(dict.fromkeys((*self._pushed, *(name for name in self.names if name.host == own))))
+        self._loaded = [name for name in self.names if name.host != own]
+
+    @property
+    def uses_standard_output(self) -> bool:
+        return any(output.path == outputs.STANDARD_OUTPUT for output in self._outputs)
+
+    def deliver(self, builder: Builder, image: Image) -> int:
+        """Returns the exit code. Raises DamagedCache before anything damaged has been written or accepted."""
+        cache = builder.cache
+        digests = [layer.digest for layer in image.layers]
+        written = [output for output in self._outputs if output.path]
+        if written or self._pushed:
+            cache.verify(digests)
+        for name in self.names:
+            images.keep(cache, image, name)
+        pushed_as = ''
+        for name in self._pushed:
+            with self._progress.step(f'pushing {name}'):
+                pushed_as = asyncio.run(builder.inputs.remote.push(image, name))
+                self._progress.say(f'  pushed {name.name}@{pushed_as}')
+        for output in written:
+            with _naming(output.path):
+                self._write(output, builder, image)
+        code = 0
+        if self._loaded:
+            with images.as_archived(cache, image, self._loaded) as archived:
+                code = load_images([archived], self._nodes, self._progress.say)
+        if code:  # a node verifies the layers that it lacks, so a rebuild need not read the others
+            cache.verify(digests)
+        self._report(cache, image, pushed_as)
+        return code
+
+    def _write(self, output: Output, builder: Builder, image: Image) -> None:
+        cache = builder.cache
+        if output.kind == outputs.FILES:
+            builder.export(image, Path(os.path.realpath(output.path)))
+        elif output.kind == outputs.LAYOUT:
+            self._write_layout(cache, image, output.path)
+        else:
+            with _opened(output.path, cache.env) as out:
+                if output.kind == outputs.ARCHIVE:
+                    images.write_archive(cache, image, self.names, out)
+                else:
+                    builder.export_archive(image, out)
+
+    def _write_layout(self, cache: Cache, image: Image, directory: str) -> None:
+        """Write the index last, so that an earlier image in the directory stays whole until then."""
+        os.makedirs(os.path.join(directory, os.path.dirname(images.blob_path(image.id))), exist_ok=True)
+        for layer in image.layers:
+            path = os.path.join(directory, images.blob_path(layer.digest))
+            with cache.blob(layer.digest).open('rb') as blob, _opened(path, cache.env) as out:
+                shutil.copyfileobj(blob, out)
+        for name, data in images.documents(cache, image, self.names).items():
+            with _opened(os.path.join(directory, name), cache.env) as out:
+                out.write(data)
+
+    def _report(self, cache: Cache, image: Image, pushed_as: str) -> None:
+        """Write the files of --iidfile and --metadata-file."""
+        texts = {}
+        if self._flags.iidfile:
+            texts[self._flags.iidfile] = image.id
+        if self._flags.metadata_file:
+            metadata = {
+                'containerimage.config.digest': image.id,
+                'containerimage.digest': pushed_as or digest_of(images.manifest(cache, image)),
+                'image.name': ','.join(map(str, self.names)),
+            }
+            texts[self._flags.metadata_file] = json.dumps(metadata, indent=2)
+        for path, text in texts.items():
+            with _naming(path), _opened(path, cache.env) as out:
+                out.write(text.encode())
+
+
+@contextmanager
+def _naming(path: str) -> Iterator[None]:
+    """Report a failure as one of this destination. A full disk is then not blamed on the cache."""
+    try:
+        yield
+    except BrokenPipeError:
+        raise
+    except OSError as e:
+        raise CliError(f'{path} cannot be written: {os_text(OSError(e.errno, e.strerror))}') from e
+    except BuildError as e:
+        if type(e) is not BuildError:
+            raise
+        raise CliError(f'{path} cannot be written: {e}') from e
+
+
+@contextmanager
+def _opened(path: str, env: Env) -> Iterator[IO[bytes]]:
+    """A stream to a destination. A file replaces an earlier one only when it is finished, and keeps its mode."""
+    from kctl.backup.file import new_file  # noqa: PLC0415 — a build that writes no file needs none of its imports
+
+    if path == outputs.STANDARD_OUTPUT:
+        with os.fdopen(os.dup(1), 'wb') as out:
+            yield out
+    elif os.path.abspath(path).startswith(('/dev/std', '/dev/fd/', '/proc/')) or _is_special(path):
+        with Path(path).open('wb') as out:
+            yield out
+    else:
+        with new_file(Path(os.path.realpath(path)), env, lambda _written: None) as draft:
+            os.fchmod(draft.fileno(), _mode_for(path))
+            yield draft
+
+
+def _is_special(path: str) -> bool:
+    return os.path.exists(path) and not os.path.isfile(path)
+
+
+def _mode_for(path: str) -> int:
+    if os.path.exists(path):
+        return stat.S_IMODE(os.stat(path).st_mode)
+    umask = os.umask(0o077)
+    os.umask(umask)
+    return 0o666 & ~umask
+
+
+def _own_registry(session: Session) -> str:
+    try:
+        found = session.http.get(f'/api/v1/namespaces/{registry.NAMESPACE}/configmaps/{registry.NAME}')
+    except Refused as e:
+        if e.code not in {403, 404}:
+            raise
+        return ''
+    import yaml  # noqa: PLC0415 — few builds need it
+
+    announced = yaml.safe_load(found.get('data', {}).get(registry.KEY, ''))
+    return str(announced.get('host', '')) if isinstance(announced, dict) else ''
