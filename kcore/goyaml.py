@@ -12,11 +12,15 @@ import codecs
 import json
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Any
 
 import yaml
 
+from kcore import yamltree
+
+SETTINGS_BYTES_MAX = 1 << 20
 TAG = 'tag:yaml.org,2002:'
 TEXT = f'{TAG}str'
 _WORDS: dict[str, tuple[str, Any]] = {
@@ -27,6 +31,11 @@ _WORDS: dict[str, tuple[str, Any]] = {
     '<<': (f'{TAG}merge', '<<'),
 }
 """The tags and values of the plain scalars that are special words. Infinity and NaN are left out: JSON has neither."""
+_TYPES = {f'{TAG}{name}' for name in ('binary', 'bool', 'float', 'int', 'merge', 'null')}
+"""The tags that give a scalar a type. Go takes a scalar with any other tag for text."""
+_NOT_NUMBERS = dict.fromkeys(('.nan', '.NaN', '.NAN'), 'NaN') | {
+    f'{sign}.{word}': f'{sign or "+"}Inf' for sign in ('', '+', '-') for word in ('inf', 'Inf', 'INF')
+}
 _WHOLE = re.compile(r'[-+]?(?:0[bB][01]+|0[oO]?[0-7]+|0[xX][0-9a-fA-F]+|0|[1-9][0-9]*)')
 _FLOAT = re.compile(r'[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?')
 _QUOTED = re.compile(
@@ -81,8 +90,34 @@ def scalar(tag: str, text: str) -> Any:
     raise ValueError(f'cannot make {tag} of {text[:100]!r}')
 
 
+def value_of(event: yaml.ScalarEvent) -> Any:
+    """The value of a scalar for a `yamltree.Reader`. Raises yamltree.Refused."""
+    text: str = event.value
+    tag = event.tag or '!'
+    if tag == '!' and event.implicit[0]:
+        if text in _NOT_NUMBERS:
+            problem = f'{text} is no number of JSON; put it in quotes'
+            raise yamltree.Refused(problem, event, in_go=f'json: unsupported value: {_NOT_NUMBERS[text]}')
+        tag = tag_of(text)
+    if tag not in _TYPES:
+        return text
+    if tag == f'{TAG}merge':
+        return yamltree.MERGE
+    try:
+        return scalar(tag, text)
+    except ValueError as e:
+        raise yamltree.Refused(str(e), event) from None
+
+
+def _text_of(event: yaml.ScalarEvent) -> Any:
+    """As `value_of`, but a number or a boolean stays the text that was written."""
+    if event.tag is None and tag_of(event.value) not in (f'{TAG}null', f'{TAG}merge'):
+        return event.value
+    return value_of(event)
+
+
 class _Grammar:
-    """Takes the place of PyYAML's resolver in a loader or dumper."""
+    """Takes the place of PyYAML's resolver in the dumper."""
 
     def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> str:
         if kind is yaml.ScalarNode:
@@ -90,26 +125,11 @@ class _Grammar:
         return f'{TAG}seq' if kind is yaml.SequenceNode else f'{TAG}map'
 
 
-class _Loader(_Grammar, getattr(yaml, 'CSafeLoader', yaml.SafeLoader)):  # type: ignore[misc]
-    """A YAML loader that yields only JSON's types. Times stay text."""
-
-
 class _Dumper(_Grammar, getattr(yaml, 'CSafeDumper', yaml.SafeDumper)):  # type: ignore[misc]
     """A YAML dumper that writes text of several lines as a block, and no anchors."""
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
-
-
-def _construct(loader: Any, node: yaml.ScalarNode) -> Any:
-    try:
-        return scalar(node.tag, loader.construct_scalar(node))
-    except ValueError as e:
-        raise yaml.constructor.ConstructorError(None, None, str(e), node.start_mark) from None
-
-
-for _kind in ('bool', 'null', 'int', 'float', 'timestamp', 'merge', 'binary'):
-    _Loader.add_constructor(f'{TAG}{_kind}', _construct)
 
 
 def _text_node(dumper: Any, text: str) -> Any:
@@ -129,16 +149,15 @@ _Dumper.add_representer(float, _float_node)
 
 
 def load_all(text: bytes | str) -> Iterator[Any]:
-    """The documents of a stream, JSON or YAML. Raises yaml.YAMLError, UnicodeDecodeError, RecursionError."""
-    if isinstance(text, bytes) and text.removeprefix(codecs.BOM_UTF8).lstrip()[:1] == b'{':
-        text = text.decode('utf-8-sig')
-    if isinstance(text, str) and text.lstrip()[:1] == '{':
-        try:
-            yield from list(_json(text))
-            return
-        except ValueError:  # YAML's flow style begins in the same way
-            pass
-    yield from yaml.load_all(text, _Loader)
+    """The documents of a stream, JSON or YAML, as kubectl reads them: the last of repeated keys counts.
+
+    Raises one of ERRORS.
+    """
+    if (documents := _json(text, _JSON)) is not None:
+        yield from documents
+        return
+    for document in yamltree.Reader(value_of).documents(text):
+        yield document.value
 
 
 def load(text: bytes | str) -> Any:
@@ -146,7 +165,28 @@ def load(text: bytes | str) -> Any:
     return next(load_all(text), None)
 
 
-ERRORS = (yaml.YAMLError, ValueError, RecursionError)
+def load_settings(text: bytes | str, *, as_text: bool = False) -> Any:
+    """The one document of a file of settings, or None. Raises one of ERRORS, also if a part of it would be lost.
+
+    as_text: leave numbers and booleans as they are written, so that `1.10` does not become 1.1.
+    """
+    if len(text) > SETTINGS_BYTES_MAX:
+        raise ValueError(f'is larger than {SETTINGS_BYTES_MAX >> 20} MiB')
+    if not as_text and len(documents := _json(text, _JSON_WITHOUT_REPETITIONS) or []) == 1:
+        return documents[0]
+    found = None
+    for document in yamltree.Reader(_text_of if as_text else value_of, merges_override=False).documents(text):
+        for key, first_line, event in document.repetitions:
+            raise yamltree.Refused(f'key "{key[:100]}" is repeated; line {first_line} has it too', event)
+        if document.value is None:
+            continue
+        if found is not None:
+            raise yamltree.Refused('a second document begins here, but the file may have only one', document.start)
+        found = document.value
+    return found
+
+
+ERRORS = (yaml.YAMLError, ValueError)
 """What reading a text can raise."""
 
 
@@ -158,14 +198,60 @@ def complaint(error: Exception, source: object) -> str:
         return f'{source}{position}: {error.problem or error.context}'
     if isinstance(error, yaml.reader.ReaderError):
         return f'{source}: {error.reason} at byte {error.position}'
-    return f'{source}: {"is nested too deeply" if isinstance(error, RecursionError) else " ".join(str(error).split())}'
+    return f'{source}: {" ".join(str(error).split())}'
 
 
-def _json(text: str) -> Iterator[Any]:
-    decode, at = json.JSONDecoder().raw_decode, 0
-    while (begin := _SPACE.match(text, at)) and begin.end() < len(text):
-        value, at = decode(text, begin.end())
-        yield value
+def _json_number(text: str) -> int | float:
+    """A number as it is after a round trip through Go, which writes 80.0 as 80."""
+    if (value := number(text)) is None:
+        raise ValueError(f'{text[:100]} is no number')
+    return value
+
+
+def _without_repetitions(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(pairs)
+    if len(found) < len(pairs):
+        raise ValueError('a key is repeated')
+    return found
+
+
+_decoder = partial(json.JSONDecoder, parse_int=_json_number, parse_float=_json_number, parse_constant=_json_number)
+_JSON = _decoder()
+_JSON_WITHOUT_REPETITIONS = _decoder(object_pairs_hook=_without_repetitions)
+
+
+def _json(text: bytes | str, decoder: json.JSONDecoder) -> list[Any] | None:
+    """The documents of a stream of JSON. None leaves the text to YAML's reader, which takes it or names the place."""
+    if isinstance(text, bytes):
+        if text.removeprefix(codecs.BOM_UTF8).lstrip()[:1] != b'{':
+            return None
+        text = text.decode('utf-8-sig')
+    elif text.lstrip()[:1] != '{':
+        return None
+    documents = []
+    at = 0
+    try:
+        while (space := _SPACE.match(text, at)) and space.end() < len(text):
+            value, at = decoder.raw_decode(text, space.end())
+            documents.append(value)
+    except (ValueError, RecursionError):
+        return None
+    return None if _is_too_deep(documents) else documents
+
+
+def _is_too_deep(documents: list[Any]) -> bool:
+    level = documents
+    for _ in range(yamltree.DEPTH_MAX):
+        level = [inner for outer in level for inner in _contents(outer) if isinstance(inner, dict | list)]
+        if not level:
+            return False
+    return True
+
+
+def _contents(value: Any) -> Iterable[Any]:
+    if isinstance(value, dict):
+        return value.values()
+    return value if isinstance(value, list) else ()
 
 
 def dump(value: Any, *, sort_keys: bool = True) -> str:

@@ -67,8 +67,14 @@ class Manifests:
             except _BAD as e:
                 log.warning('admission manifests were not reloaded', plugin=plugin, err=str(e))
 
+    def _settings(self, file: Path) -> object:
+        try:
+            return goyaml.load_settings(self._disk.read(file))
+        except goyaml.ERRORS as e:
+            raise ValueError(goyaml.complaint(e, file)) from None
+
     def _configured(self, file: Path) -> Iterator[tuple[str, Path]]:
-        match goyaml.load(self._disk.read(file)):
+        match self._settings(file):
             case {'apiVersion': str(version), 'kind': 'AdmissionConfiguration', 'plugins': list(plugins)} if (
                 version == API_VERSION
             ):
@@ -80,7 +86,7 @@ class Manifests:
                 case {'name': str(name), 'configuration': dict(settings)} if name in KINDS:
                     yield name, _directory(name, settings)
                 case {'name': str(name), 'path': str(path)} if name in KINDS:
-                    yield name, _directory(name, goyaml.load(self._disk.read(file.parent / path)))
+                    yield name, _directory(name, self._settings(file.parent / path))
                 case _:
                     raise ValueError(f'only {", ".join(KINDS)} can be configured, each by a configuration or a path')
 

@@ -16,8 +16,8 @@ from pathlib import Path
 import aiohttp
 import orjson
 import structlog
-import yaml
 
+from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.network import http
@@ -101,7 +101,7 @@ class Remote:
 def from_kubeconfig(path: Path, env: Env) -> Remote:
     """A client for the current context of a kubeconfig file. Raises BadRemote."""
     try:
-        document = yaml.safe_load(env.disk.read(path))
+        document = goyaml.load(env.disk.read(path))
         contexts = {c['name']: c['context'] for c in document['contexts']}
         context = contexts[document['current-context']]
         cluster = {c['name']: c['cluster'] for c in document['clusters']}[context['cluster']]
@@ -110,7 +110,7 @@ def from_kubeconfig(path: Path, env: Env) -> Remote:
             log.warning('credential plugins of webhooks are not supported', file=str(path))
         settings = {**user, **cluster}
         return Remote(cluster['server'], lambda: _credentials(settings, path.parent, env), env)
-    except (OSError, KeyError, TypeError, ValueError, yaml.YAMLError) as e:
+    except (OSError, KeyError, TypeError, *goyaml.ERRORS) as e:
         raise BadRemote(f'{path}: no kubeconfig that can be used ({type(e).__name__}: {e})') from None
 
 

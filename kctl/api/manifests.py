@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import glob
+import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from kcore.meta.objects import Obj
 from kctl.errors import CliError
 
 UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_BOM_AFTER_SEPARATOR = re.compile(rb'(\n---.*\n)\xef\xbb\xbf')
 SUFFIXES = ('.yaml', '.yml', '.json')
 MANIFEST_BYTES_MAX = 64 * 1024 * 1024
 """A larger file or stream is refused rather than read into memory."""
@@ -102,12 +104,24 @@ def _bounded(source: str, data: bytes) -> bytes:
 def parse(text: bytes, source: str) -> Iterator[Manifest]:
     """Documents of one stream; empty ones are skipped, Lists unpacked. Raises CliError with file, line and column."""
     try:
-        documents = list(goyaml.load_all(text.decode('utf-16') if text[:2] in UTF16 else text))
+        documents = list(goyaml.load_all(_as_kubectl_splits(text)))
     except goyaml.ERRORS as e:
         raise CliError(goyaml.complaint(e, source)) from None
     for document in documents:
         if document is not None:
             yield from _objects(document, source)
+
+
+def _as_kubectl_splits(text: bytes) -> bytes:
+    """The stream as YAML's parser must get it to find kubectl's documents.
+
+    kubectl cuts at each line that begins with `---`, and ends every line. So each document may have a byte order mark,
+    as after `cat`, and a block of text at the very end gets a newline.
+    """
+    if text[:2] in UTF16:
+        text = text.decode('utf-16').encode()
+    text = _BOM_AFTER_SEPARATOR.sub(rb'\1', text).replace(b'\n---#', b'\n--- #')
+    return text if text.endswith(b'\n') else text + b'\n'
 
 
 def _objects(document: Any, source: str) -> Iterator[Manifest]:
@@ -119,13 +133,13 @@ def _objects(document: Any, source: str) -> Iterator[Manifest]:
     meta = document.get('metadata')
     if meta is not None and not isinstance(meta, dict):
         raise CliError(f'{source}: metadata: a mapping is expected, not {type(meta).__name__}')
-    if document['kind'].endswith('List') and isinstance(document.get('items'), list):
+    if document['kind'].endswith('List') and isinstance(document.get('items', ''), list | None):
         kind = document['kind'].removesuffix('List')  # the items of a `PodList` do not repeat their type
-        for item in document['items']:
+        for item in document['items'] or ():
             typed = {'apiVersion': document['apiVersion'], 'kind': kind} if kind and isinstance(item, dict) else None
             yield from _objects(typed | item if typed else item, source)
         return
-    obj = jsonable({**document, 'metadata': meta or {}}, source)
+    obj = {**document, 'metadata': meta or {}}
     _check_texts(obj['metadata'], source)
     yield Manifest(obj, source)
 
@@ -148,7 +162,7 @@ def _check_texts(meta: Obj, source: str) -> None:
 
 
 def jsonable(value: Any, source: str) -> Any:
-    """Convert a YAML value to JSON's types: YAML allows keys that are not strings."""
+    """Convert a Python value to JSON's types, whose keys are all strings."""
     if isinstance(value, dict):
         return {_key(k): jsonable(v, source) for k, v in value.items()}
     if isinstance(value, list):

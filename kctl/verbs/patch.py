@@ -8,7 +8,6 @@ from typing import Any
 import click
 
 from kcore import goyaml
-from kctl.api import manifests
 from kctl.errors import CliError
 from kctl.files import read
 from kctl.printers import without_managed_fields
@@ -52,4 +51,4 @@ def _parse(text: str | bytes, source: str) -> Any:
         raise CliError(f'unable to parse the patch: {goyaml.complaint(e, source)}') from None
     if not isinstance(patch, dict | list):
         raise CliError('unable to parse the patch: an object or a list is expected')
-    return manifests.jsonable(patch, 'the patch')
+    return patch

@@ -109,7 +109,7 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
     from kcore import goyaml  # noqa: PLC0415 — few members have a file
 
     try:
-        document = goyaml.load(disk.read(path)) or {}
+        document = goyaml.load_settings(disk.read(path)) or {}
     except OSError as e:
         raise BadFlags(f'--config-file {path}: {e.strerror}') from None
     except goyaml.ERRORS as e:
@@ -128,6 +128,6 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
 
 
 def _text(value: Any) -> str:
-    """A value of the file as a flag would have it. A mapping is replaced, because aliases can make one endless."""
+    """A value of the file as a flag would have it. No flag takes a mapping or a nested list."""
     items = value if isinstance(value, list) else [] if value is None else [value]
     return ','.join('?' if isinstance(item, dict | list) else str(item) for item in items)

@@ -47,3 +47,71 @@ def test_json_is_read_by_json_rules_even_with_several_documents_in_a_row():
 
 def test_text_that_only_begins_like_json_is_read_as_yaml():
     assert list(goyaml.load_all('{a: b}\n---\n{c: 1}')) == [{'a': 'b'}, {'c': 1}]
+
+
+@pytest.mark.parametrize(
+    ('text', 'value'),
+    [
+        ('{"a": [80.0, 8e1, 1.5, 99999999999999999999]}', {'a': [80, 80, 1.5, 1e20]}),
+        ('{"a": NaN}', {'a': 'NaN'}),
+        ('[&a 1, &a 2, *a]', [1, 2, 2]),
+        ('[!Ref x, !!set {a}, !!omap [a: 1]]', ['x', {'a': None}, [{'a': 1}]]),
+        ('{1: a, true: b}', {'1': 'a', 'true': 'b'}),
+        ('{a: 1, <<: {a: 2, b: 2}, b: 3}', {'a': 2, 'b': 3}),
+        ('{a: 1, a: 2}', {'a': 2}),
+    ],
+)
+def test_a_document_has_the_value_that_kubectl_sends(text, value):
+    """The values are those that kubectl 1.33.4 prints for `label --local`."""
+    assert repr(goyaml.load(text)) == repr(value)
+
+
+def refusal(load, text):
+    with pytest.raises(goyaml.ERRORS) as caught:
+        load(text)
+    return goyaml.complaint(caught.value, 'f')
+
+
+ABUSIVE = {
+    'lists': ('[' * 500_000, 'nested too deeply'),
+    'dashes': ('- ' * 500_000, 'nested too deeply'),
+    'json': ('{"a":' * 100_000 + '1' + '}' * 100_000, 'nested too deeply'),
+    'json that Python reads': ('{"a":' * 600 + '1' + '}' * 600, 'nested too deeply'),
+    'itself': ('a: &a [*a]', "f:1:8: anchor 'a' value contains itself"),
+    'aliases of aliases': (
+        '- &a0 [x]\n' + ''.join(f'- &a{n + 1} [{f"*a{n}, " * 10}]\n' for n in range(12)), 'excessive aliasing',
+    ),
+    'aliases of a long text': (f'[&a {"x" * 500_000}, {"*a, " * 50_000}]', 'excessive aliasing'),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize('reader', ['load', 'load_settings'])
+@pytest.mark.parametrize('name', ABUSIVE)
+def test_deep_endless_and_exploding_documents_are_refused(reader, name):
+    text, said = ABUSIVE[name]
+    assert said in refusal(getattr(goyaml, reader), text)
+
+
+def test_the_documents_of_a_stream_share_one_budget_for_aliases():
+    document = '- &a0 [x]\n' + ''.join(f'- &a{n + 1} [{f"*a{n}, " * 10}]\n' for n in range(4))
+    assert 'excessive aliasing' in refusal(lambda text: list(goyaml.load_all(text)), f'{document}---\n' * 100)
+
+
+@pytest.mark.parametrize(
+    ('text', 'said'),
+    [
+        ('a: 1\nb:\n  c: 1\n  "c": 2\n', 'f:4:3: key "c" is repeated; line 3 has it too'),
+        ('{\n\t"a": 1,\n\t"a": 2\n}', 'f:3:2: key "a" is repeated; line 2 has it too'),
+        ('a: 1\n---\nb: 2\n', 'f:2:1: a second document begins here'),
+        ('#' * (goyaml.SETTINGS_BYTES_MAX + 1), 'f: is larger than 1 MiB'),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_a_file_of_settings_that_would_lose_a_part_is_refused(text, said):
+    assert refusal(goyaml.load_settings, text).startswith(said)
+
+
+def test_settings_may_override_what_they_merge_and_stand_between_separators():
+    text = '---\n---\n{a: 1.10, <<: {a: 2, b: 2, c: on}, b: }\n---\n'
+    assert goyaml.load_settings(text) == {'a': 1.1, 'b': None, 'c': True}
+    assert goyaml.load_settings(text, as_text=True) == {'a': '1.10', 'b': None, 'c': 'on'}

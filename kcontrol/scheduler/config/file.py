@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Annotated, Literal, Self
 
 import structlog
-import yaml
 from pydantic import AfterValidator, Field, ValidationError, field_validator, model_validator
 
 from kcontrol.scheduler.config.arguments import ApiVersion, Percent, PluginConfig, Section, check_unique
@@ -101,11 +100,11 @@ def parse_policy(document: object) -> Policy:
 def read_policy(path: Path, env: Env) -> Policy:
     """Read a `Policy` from a configuration file. Raises BadSetting."""
     try:
-        policy = parse_policy(goyaml.load(env.disk.read(path)))
+        policy = parse_policy(goyaml.load_settings(env.disk.read(path)))
     except OSError as e:
         raise BadSetting(f'--scheduler-config {path.absolute()}: {e.strerror}') from None
-    except (ValueError, RecursionError, yaml.YAMLError) as e:
-        raise BadSetting(f'--scheduler-config {path}: {" ".join(str(e).split())}') from None
+    except goyaml.ERRORS as e:
+        raise BadSetting(f'--scheduler-config {goyaml.complaint(e, path)}') from None
     if DEFAULT_SCHEDULER not in policy.profiles:
         log.warning('no profile schedules pods without a scheduler name', profiles=[*policy.profiles])
     return policy

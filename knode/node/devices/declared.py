@@ -143,7 +143,7 @@ def _maps(entry: str | Mapping[str, Any], env: Env) -> list[Any]:
     if short := _SHORT.fullmatch(entry):
         return [{'name': short[1], 'count': short[2]}]
     try:
-        content = goyaml.load(env.disk.read(Path(entry)))
+        content = goyaml.load_settings(env.disk.read(Path(entry)))
     except OSError as e:
         raise BadSetting(
             f'--devices: {entry} is neither NAME=COUNT nor a file that can be read: {e.strerror}'

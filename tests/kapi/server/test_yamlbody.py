@@ -80,6 +80,7 @@ BROKEN = {
     'many values': (b'[' + b'1,' * 1_400_000 + b'1]', 'too many values: YAML may have 100000'),
     'a bomb': (b'- &a0 [x,x,x,x,x,x,x,x,x,x]\n' + b''.join(
         b'- &a%d [%s]\n' % (i, b','.join([b'*a%d' % (i - 1)] * 10)) for i in range(1, 9)), 'excessive aliasing'),
+    'a long text many times': (b'[&a %b, %b]' % (b'x' * 1_000_000, b'*a, ' * 90_000), 'excessive aliasing'),
     'itself': (b'&a [*a]', 'contains itself'),
     'nobody': (b'[*a]', "unknown anchor 'a' referenced"),
     'infinity': (b'a: -.inf', 'unsupported value: -Inf'),

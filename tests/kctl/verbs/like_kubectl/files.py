@@ -85,6 +85,12 @@ FILES: dict[str, str | bytes] = {
     'twice.yaml': config_map('name: c', 'data: {k: "1", k: "2"}\n'),
     'anchors.yaml': config_map('name: c, labels: &l {a: b}', 'data: {<<: *l, c: d}\n'),
     'scalars.yaml': widget('{a: yes, b: Off, c: 0644, d: 0o17, e: 1e3, f: 12:30:45, g: 2026-01-01, on: 1_0, 7: 1.0}'),
+    'floats.json': json.dumps(
+        {'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80.0}]}}
+    ),
+    'joined.yaml': f'{A}---#b\n{B}---\n\ufeff{C}---\napiVersion: v1\nkind: List\nitems:\n',
+    'unended.yaml': config_map('name: c', 'data:\n  k: |\n    text'),
+    'tags.yaml': widget('{a: &x 1, b: &x !Ref b, c: *x, d: 1, <<: {d: 2}}'),
     'boolean.yaml': config_map('name: c', 'data: {k: yes}\n'),
     'number-label.yaml': config_map('name: a, labels: {app: 1}'),
     'number-note.yaml': config_map('name: c, annotations: {port: 80}'),
