@@ -4,23 +4,15 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-import yaml
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 from pydantic.alias_generators import to_camel
 
 from kcore import goyaml
 from kctl.local.layout import NODES_MAX, ClusterError
 
-BYTES_MAX = 1 << 20
+BYTES_MAX = goyaml.SETTINGS_BYTES_MAX
 CONTROL_PLANE = 'control-plane'
-
-
-class _Loader(yaml.SafeLoader):
-    """Leaves scalars as text, for the fields to convert. As in kind, a label `on: 1.10` stays as it is written."""
-
-    def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> str:
-        tag: str = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
-        return self.DEFAULT_SCALAR_TAG if kind is yaml.ScalarNode and not tag.endswith((':null', ':merge')) else tag
+_Text = Annotated[str, BeforeValidator(lambda given: '' if given is None else given)]
 
 
 class _Part(BaseModel):
@@ -28,8 +20,11 @@ class _Part(BaseModel):
 
     @model_validator(mode='before')
     @classmethod
-    def _without_nulls(cls, given: Any) -> Any:
-        return {key: value for key, value in given.items() if value is not None} if isinstance(given, dict) else given
+    def _without_empty_values(cls, given: Any) -> Any:
+        """kind takes an empty value for the default."""
+        if not isinstance(given, dict):
+            return given
+        return {key: value for key, value in given.items() if value not in (None, '')}
 
 
 class Mount(_Part):
@@ -55,7 +50,7 @@ class _Patched(_Part):
 class Node(_Patched):
     role: Literal['control-plane', 'worker'] = 'control-plane'
     image: str = ''
-    labels: dict[str, str] = {}
+    labels: dict[str, _Text] = {}
     extra_mounts: list[Mount] = []
     extra_port_mappings: list[PortMapping] = []
 
@@ -78,7 +73,7 @@ class Config(_Patched):
     nodes: list[Node] = Field(default=[], max_length=NODES_MAX)
     networking: Networking = Field(default_factory=Networking)
     feature_gates: dict[str, bool] = {}
-    runtime_config: dict[str, str] = {}
+    runtime_config: dict[str, _Text] = {}
     containerd_config_patches: list[str] = []
     containerd_json_patches: list[str] = Field(default=[], alias='containerdConfigPatchesJSON6902')
 
@@ -88,10 +83,8 @@ DEFAULT = b'{"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}'
 
 def parse(text: bytes, source: str) -> Config:
     """Read a configuration. Raises ClusterError that names the source and the field."""
-    if len(text) > BYTES_MAX:
-        raise ClusterError(f'{source} is larger than {BYTES_MAX >> 20} MiB.')
     try:
-        document = yaml.load(text, _Loader)  # noqa: S506 — it is a SafeLoader
+        document = goyaml.load_settings(text, as_text=True)  # as in kind, a label `on: 1.10` stays as it is written
     except goyaml.ERRORS as e:
         raise ClusterError(f'{goyaml.complaint(e, source)}.') from None
     if not isinstance(document, dict):

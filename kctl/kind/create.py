@@ -13,12 +13,11 @@ from typing import Any
 from kclient.api import Client
 from kclient.errors import Conflict
 from kclient.kubeconfig import load
-from kcore.contracts import nodemounts
 from kcore.env import Env
 from kcore.features.choice import Wish
 from kcore.meta.gvk import NODES, SERVICEACCOUNTS
 from kcore.tasks import causes
-from kctl.kind import clusters
+from kctl.kind import clusters, mounts
 from kctl.kind.plan import ROLE, NodePlan, Plan
 from kctl.local import cluster, launch, lock, release, removal
 from kctl.local.layout import LOOPBACK, PRIVATE, ClusterError, Layout
@@ -40,6 +39,9 @@ def options_of(plan: Plan, warn: Warn) -> dict[str, Any]:
     """The options of the cluster on this machine, which may be unable to give it private addresses."""
     options = plan.options | {'stores': 1, 'nodes': len(plan.nodes), 'node_names': tuple(n.name for n in plan.nodes)}
     if userns.available() is not None:
+        for source in mounts.missing_sources(options['mounts']):
+            trap = '; variables are not expanded' if '$' in source else ''
+            warn(f'extraMounts: {source} does not exist, and is created as an empty directory{trap}')
         return options | {'pod_network': PRIVATE}
     if options['mounts']:
         raise ClusterError('extraMounts need user namespaces, which this machine refuses; see `kctl help install`.')
@@ -60,9 +62,8 @@ def create(
         if not retain:
             cleanup.callback(removal.remove, data, env)
         with _in_kinds_words(retain=retain):
-            for mount in map(nodemounts.parse, options['mounts']):
-                if not os.path.lexists(mount.machine):  # as Docker does
-                    os.makedirs(mount.machine)
+            for source in mounts.missing_sources(options['mounts']):
+                os.makedirs(source, exist_ok=True)
             layout = cluster.shape(data, env, **options)
             release.leave(layout, wish, env, new=True)
             movable = options['port_base'] is None

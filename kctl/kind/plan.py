@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -10,9 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from kcore import goyaml
-from kcore.contracts import nodemounts
 from kcore.contracts.private import Published
 from kcore.meta import names
+from kctl.kind import mounts
 from kctl.kind.config import CONTROL_PLANE, Config, Networking, Node
 from kctl.local import nearest
 from kctl.local.cluster import NUMBERS
@@ -48,7 +47,8 @@ def plan(config: Config, name: str, image: str, warn: Warn) -> Plan:
         warn('containerdConfigPatches are ignored; see --registry, --registry-mirror and --insecure-registry')
     if config.kubeadm_json_patches or any(node.kubeadm_json_patches for node in nodes):
         warn('kubeadmConfigPatchesJSON6902 are ignored: there is no kubeadm')
-    options = {'published': _published(nodes, warn), 'mounts': _mounts(nodes, warn)} | _network(config.networking, warn)
+    options: dict[str, Any] = {'published': _published(nodes, warn), 'mounts': mounts.plan(nodes, warn)}
+    options |= _network(config.networking, warn)
     release = _release([image] if image else [node.image for node in nodes], warn)
     return Plan(list(_nodes(config, nodes, name, warn)), release, options)
 
@@ -76,7 +76,7 @@ def _patched_labels(patches: Sequence[str], warn: Warn) -> dict[str, dict[str, s
     found: dict[str, dict[str, str]] = {}
     for text in patches:
         try:
-            patch = goyaml.load(text)
+            patch = goyaml.load_settings(text)
         except goyaml.ERRORS as e:
             raise ClusterError(f'{goyaml.complaint(e, "kubeadmConfigPatches")}.') from None
         if not isinstance(patch, dict):
@@ -135,25 +135,6 @@ def _published(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:
     for shared in sorted(port for port, count in mapped.items() if count > 1):
         warn(f'extraPortMappings: several nodes map containerPort {shared}, and any of them may answer')
     return tuple(dict.fromkeys(found))
-
-
-def _mounts(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:
-    found: dict[str, str] = {}
-    for mount in (mount for node in nodes for mount in node.extra_mounts):
-        text = f'{os.path.abspath(mount.host_path)}:{mount.container_path}{":ro" * mount.read_only}'
-        if {',', ':', '\0'} & {*mount.host_path, *mount.container_path}:
-            raise ClusterError(f'extraMounts: a path must have no comma and no colon: {text!r}.')
-        try:
-            target = nodemounts.parse(text).node
-        except ValueError:
-            raise ClusterError(f'extraMounts: containerPath {mount.container_path} is no path below /.') from None
-        if found.setdefault(target, text) != text:
-            raise ClusterError(f'extraMounts: all nodes get the same mounts, so {target} cannot have two sources.')
-        if mount.propagation != 'None' or mount.selinux_relabel:
-            warn(f'extraMounts: {"selinuxRelabel" if mount.selinux_relabel else "propagation"} of {target} is ignored')
-    if any(len(node.extra_mounts) < len(found) for node in nodes):
-        warn('extraMounts: each mount appears on all nodes')
-    return tuple(found.values())
 
 
 def _network(given: Networking, warn: Warn) -> dict[str, Any]:

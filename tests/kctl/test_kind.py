@@ -84,6 +84,10 @@ def test_a_single_node_takes_pods_and_the_flag_replaces_its_image():
         ('nodes: [{extraPortMappings: [{containerPort: 80}]}]', 'no hostPort'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b, propagation: Bidirectional}]}]', 'propagation'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b}]}, {}]', 'on all nodes'),
+        ('nodes: [{extraMounts: [{hostPath: a, containerPath: /etc/containerd/certs.d/}]}]', '--registry-mirror'),
+        ('nodes: [{extraMounts: [{hostPath: a, containerPath: /usr/local/share/ca-certificates/a.crt}]}]', 'SSL_CERT'),
+        ('nodes: [{extraMounts: [{hostPath: a, containerPath: /var/lib/kubelet/config.json}]}]', '.docker/config'),
+        ('nodes: [{extraMounts: [{hostPath: a, containerPath: /var/local-path-provisioner}]}]', 'KNODE_VOLUME_DIR'),
     ],
 )
 def test_what_is_not_honoured_is_named(text, named):
@@ -95,11 +99,12 @@ def test_what_is_not_honoured_is_named(text, named):
     ('text', 'said'),
     [
         ('nodes: [{lables: {}}]', r'kind.yaml: nodes\[0\].lables: kind has no such field'),
+        ('nodes: [{}]\nnodes: [{}]', 'kind.yaml:4:1: key "nodes" is repeated'),
         ('nodes: [{role: master}]', r"nodes\[0\].role: .*'control-plane' or 'worker'"),
         ('nodes: [{role: worker}]', 'at least one control-plane'),
         ('nodes: [{labels: {a: b c}}]', r"nodes\[0\].labels: 'b c'"),
         ('name:\n' + '- ' * 1000, 'nested too deeply'),
-        ('nodes: [', 'kind.yaml:3:9: '),
+        ('nodes: [', 'kind.yaml:4:1: '),
         ('nodes: [' + '{},' * 201 + ']', 'at most 200'),
         ('#' * config.BYTES_MAX, 'larger than 1 MiB'),
         ('networking: {ipFamily: ipv6}', 'ipFamily'),
@@ -125,6 +130,24 @@ def test_a_damaged_configuration_is_refused_or_planned():
         except ClusterError:
             continue
     assert 0 < taken < 50
+
+
+def test_empty_values_of_a_template_mean_what_they_mean_in_kind():
+    found, warnings = planned('networking: {ipFamily: "", apiServerAddress: ""}\nnodes: [{labels: {a: }}]\n---\n')
+    assert (found.nodes[0].labels, warnings) == ({'a': '', ROLE: ''}, [])
+
+
+def test_a_mount_may_begin_at_home_and_a_missing_source_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr(create.userns, 'available', lambda: create.userns.Ids.SINGLE)
+    monkeypatch.setenv('HOME', str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    Path('data').mkdir()
+    mounts = '[{hostPath: ~/data, containerPath: /a}, {hostPath: "${HOME}/data", containerPath: /b}]'
+    found, warnings = planned(f'nodes: [{{extraMounts: {mounts}}}]')
+    assert create.options_of(found, warnings.append)['mounts'][0] == f'{tmp_path}/data:/a'
+    [warning] = warnings
+    assert f'{tmp_path}/${{HOME}}/data does not exist' in warning
+    assert 'variables are not expanded' in warning
 
 
 def test_without_user_namespaces_the_cluster_has_loopback_addresses(monkeypatch):
