@@ -15,7 +15,7 @@ import socket
 import ssl
 import sys
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
@@ -42,6 +42,8 @@ class Http:
 
     def __init__(self, config: ClientConfig, headers: Iterable[tuple[str, str]]) -> None:
         self.config = config
+        self.why_refused: Callable[[], str] = lambda: ''
+        """Gives the sentence that explains a refused connection, if the cause is known."""
         self.headers: Headers = (*headers, *((('Authorization', f'Bearer {config.token}'),) if config.token else ()))
         """The headers of every request. A name may occur several times."""
         self._tls = config.ssl_context()
@@ -184,14 +186,17 @@ class Http:
                 self.server = server
                 return connection
             except ConnectionRefusedError:
-                problem = problem or (
-                    f'The connection to the server {host}:{port} was refused - did you specify the right host or port?'
-                )
+                problem = problem or self._refusal(f'{host}:{port}')
             except ssl.SSLError as e:
                 problem = problem or f'Unable to connect to the server: tls: {e.reason or e}'
             except OSError as e:
                 problem = problem or f'Unable to connect to the server: {host}:{port}: {e}'
         raise Unreachable(problem or 'the kubeconfig names no server')
+
+    def _refusal(self, address: str) -> str:
+        refused = f'The connection to the server {address} was refused'
+        why = self.why_refused()
+        return f'{refused}. {why}' if why else f'{refused} - did you specify the right host or port?'
 
     def _connect(self, scheme: str, host: str, port: int, proxy: str) -> http.client.HTTPConnection:
         connection = http.client.HTTPConnection(host, port, timeout=ANSWER_S)

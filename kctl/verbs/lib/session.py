@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import cached_property, wraps
+from functools import cached_property, partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -89,6 +89,22 @@ def usual_files() -> tuple[Path, Path]:
     return Path('.kubeling/kubeconfig'), Path.home() / '.kube' / 'config'
 
 
+def _why_stopped(flags: Flags) -> str:
+    """A sentence that says how to start the kubeconfig's cluster, if it is a stopped one on this machine."""
+    from kcore.env import Env  # noqa: PLC0415 — only a refused connection needs these
+    from kctl.local import clusters, hints  # noqa: PLC0415
+    from kctl.local.layout import Layout  # noqa: PLC0415
+
+    env = Env.real()
+    if (data := clusters.data_of(flags.files(), flags.context, env)) is None:
+        return ''
+    layout = Layout.load_or_default(data, env)
+    if clusters.of(layout, env):
+        return ''
+    start = f'kctl {layout.command}' if layout.has_peers else hints.cluster(layout, 'up')
+    return f'The cluster in {data} is stopped; `{start}` starts it.'
+
+
 @dataclass
 class Session:
     flags: Flags = field(default_factory=Flags)
@@ -139,7 +155,9 @@ class Session:
     def http(self) -> Http:
         from kctl.api.http import for_command  # noqa: PLC0415
 
-        return for_command(self.config, self.command, self.acting_as)
+        http = for_command(self.config, self.command, self.acting_as)
+        http.why_refused = partial(_why_stopped, self.flags)
+        return http
 
     @property
     def acting_as(self) -> tuple[tuple[str, str], ...]:

@@ -250,6 +250,56 @@ def test_a_mistake_in_the_configuration_file_is_named(kctl, data, text, said):
     assert (bool(done.code), 'kubeling.yaml' in done.err, said in done.err) == (True, True, True), done.err
 
 
+def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data, machine, monkeypatch):
+    touch(tmp_path, 'src/a', 'sub/src/a', 'phrase', 'gpus.yaml')
+    (tmp_path / 'gpus.yaml').write_text('[{name: gpu, count: 1}]')
+    (tmp_path / 'my.yaml').write_text(
+        'pod-network: private\nmount: [./src:/src]\ndevices: a=1,gpus.yaml\nbackup-dir: saved\n'
+        'api: {audit-log-path: audit.log, token-auth-file: ~/tokens}\nnode: {volume-dir: volumes}\n'
+    )
+    assert kctl('cluster up --config my.yaml').flags
+    monkeypatch.chdir('sub')
+    monkeypatch.setenv('HOME', '/home/ada')
+    done = kctl('cluster up --data-dir ../.kubeling')
+    layout = Layout.load(data, ENV)
+    assert (layout.mounts, layout.devices) == ((f'{tmp_path}/src:/src',), ('a=1', f'{tmp_path}/gpus.yaml')), done.err
+    assert layout.backup_dir == f'{tmp_path}/saved'
+    assert f'--volume-dir {tmp_path}/volumes' in done.flags['node-1']
+    assert done.variables['KAPI_AUDIT_LOG_PATH'] == f'{tmp_path}/audit.log'
+    assert done.variables['KAPI_TOKEN_AUTH_FILE'] == '/home/ada/tokens'
+
+
+def test_a_path_that_exists_only_in_the_working_directory_is_kept_with_a_warning(kctl, tmp_path, data):
+    touch(tmp_path, 'volumes/claim', '.kubeling/kubeling.yaml')
+    (data / 'kubeling.yaml').write_text('node: {volume-dir: volumes}')
+    done = kctl('cluster up')
+    assert f'--volume-dir {tmp_path}/volumes' in done.flags['node-1']
+    assert 'write ../volumes' in done.err
+
+
+def test_a_text_in_the_configuration_file_stays_as_it_is_written(kctl, tmp_path, data):
+    (tmp_path / 'my.yaml').write_text('name: no\nnodes: 1.0\nnode: {pods: 1e2, labels: {ssd: yes, v: 1.10}}')
+    done = kctl('cluster up --config my.yaml')
+    assert done.flags, done.err
+    assert (Layout.load(data, ENV).name, Layout.load(data, ENV).nodes) == ('no', 1)
+    assert (done.variables['KNODE_PODS'], done.variables['KNODE_LABELS']) == ('100', '{"ssd":"yes","v":"1.10"}')
+
+
+def test_a_configuration_file_in_the_working_directory_is_mentioned_until_it_is_used(kctl, tmp_path):
+    (tmp_path / 'kubeling.yaml').write_text('nodes: 1')
+    assert '--config kubeling.yaml' in kctl('cluster up').err
+    assert kctl('cluster up --config kubeling.yaml').err == kctl('cluster up').err == ''
+
+
+@pytest.mark.parametrize(('start', 'named'), [('cluster up', 'kctl cluster up`'), ('server', '`kctl server`')])
+def test_a_command_for_a_stopped_cluster_says_how_to_start_it(kctl, data, monkeypatch, start, named):
+    monkeypatch.delenv('KUBECONFIG', raising=False)
+    assert kctl(start).flags
+    said = kctl('get pods').err
+    assert f'The cluster in {data} is stopped' in said
+    assert named in said
+
+
 def test_restart_stops_the_cluster_and_starts_it_with_its_file_and_new_options(kctl, data, monkeypatch):
     stops = []
     monkeypatch.setattr(down, 'down', lambda layout, *_: stops.append(layout.data))
