@@ -8,6 +8,7 @@ Source: RFC 9110 §7.8; apimachinery pkg/util/proxy/upgradeaware.go.
 from __future__ import annotations
 
 import asyncio
+import re
 import ssl
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -228,18 +229,17 @@ async def dial(network: Network, address: Address, request: tuple[str, str], hea
 
 async def _answer(duplex: Duplex) -> Answer:
     found = b''
-    while b'\r\n\r\n' not in found:
+    while not (end := re.search(rb'\r?\n\r?\n', found)):  # Go takes LF alone for the end of a line
         data = await duplex.receive()
         if not data or len(found) > HEAD_BYTES_MAX:
             raise UpgradeError('the connection was closed before an answer' if not data else 'the answer is too long')
         found += data
-    raw, _, rest = found.partition(b'\r\n\r\n')
-    first, *lines = raw.decode('latin-1').split('\r\n')
+    first, *lines = found[: end.start()].decode('latin-1').split('\n')
     version, _, status = first.partition(' ')
     if not version.startswith('HTTP/1.') or not status[:3].isdecimal():
         raise UpgradeError(f'the answer is not HTTP: {first[:80]!r}')
     headers = CIMultiDict((name.strip(), value.strip()) for name, _, value in (line.partition(':') for line in lines))
-    duplex.unreceive(rest)
+    duplex.unreceive(found[end.end() :])
     return Answer(int(status[:3]), headers, duplex)
 
 

@@ -33,8 +33,8 @@ TARGET_BYTES_MAX = 16 * 1024
 LINE_BYTES_MAX = TARGET_BYTES_MAX + 1024
 """The size limit of a request line and of a status line."""
 _REQUEST_LINE = re.compile(rb'(%b+) ++([!-~\x80-\xff]++) ++HTTP/1\.([01])\r\n' % TOKEN).match
-_STATUS_LINE = re.compile(rb'HTTP/\d\.\d \d{3}[^\r\n]*+\r\n').match
-_IS_TEXT = re.compile(rb'(?:[\t -~\x80-\xff]++|\r\n)*\r?').fullmatch
+_STATUS_LINE = re.compile(rb'HTTP/\d\.\d \d{3}[^\r\n]*+\r?\n').match
+_LINE_END = re.compile(rb'\n')
 _LAST_CHUNK = re.compile(rb'\n0++[;\r]').search
 _ASCII = bytes(range(128)) + b'x' * 128
 _ONCE = frozenset({b'host', b'content-length'})
@@ -105,6 +105,9 @@ class Parser:
 
     _held_back: Collection[bytes]
     _special: re.Pattern[bytes]
+    _head_end: re.Pattern[bytes]
+    _head_text: re.Pattern[bytes]
+    """Matches any part of a head."""
     _llhttp: HttpRequestParser | HttpResponseParser
 
     def __init__(self) -> None:
@@ -121,11 +124,12 @@ class Parser:
         """Whether llhttp has stopped at a switch of protocols."""
         self._held = bytearray()
         """The start of a head."""
-        self._awaited, self._held_max = b'', 0
+        self._awaited, self._held_max = _LINE_END, 0
+        self._is_reusable = True
 
     def on_message_complete(self) -> None:
         self._ends += 1
-        self.keep_alive = self._llhttp.should_keep_alive()
+        self.keep_alive = self._is_reusable and self._llhttp.should_keep_alive()
 
     def close(self) -> None:
         del self._llhttp  # it refers to this object
@@ -202,14 +206,14 @@ class Parser:
     def _hold(self, data: bytes, start: int) -> None:
         """Keep an incomplete head. start: where its header lines begin; 0 if it has no valid first line."""
         if start:
-            self._awaited, self._held_max = b'\r\n\r\n', start + HEAD_BYTES_MAX + 1
+            self._awaited, self._held_max = self._head_end, start + HEAD_BYTES_MAX + 1
         else:
-            self._awaited, self._held_max = b'\n', LINE_BYTES_MAX - 1
+            self._awaited, self._held_max = _LINE_END, LINE_BYTES_MAX - 1
             if b'\n' in data or len(data) > self._held_max:
                 raise Malformed('the first line is invalid')
         if len(data) > self._held_max:
             raise too_large()
-        if not _IS_TEXT(data, start):
+        if not self._head_text.fullmatch(data, start):
             raise Malformed('the head has an invalid character')
         self._held += data
 
@@ -218,8 +222,9 @@ class Parser:
         held = self._held
         known = len(held)
         held += data
-        incomplete = held.find(self._awaited, max(known - len(self._awaited) + 1, 0)) < 0
-        if incomplete and len(held) <= self._held_max and _IS_TEXT(held, known - (held[known - 1] == ord('\r'))):
+        unchecked = known - (held[known - 1] == ord('\r'))
+        incomplete = not self._awaited.search(held, max(known - 3, 0))
+        if incomplete and len(held) <= self._held_max and self._head_text.fullmatch(held, unchecked):
             return b''
         self._held = bytearray()
         return bytes(held)
@@ -228,6 +233,8 @@ class Parser:
 class RequestParser(Parser):
     _held_back = NOT_FROM_CLIENTS
     _special = _lines_named(NOT_FROM_CLIENTS | {b'x-request-id'})
+    _head_end = re.compile(rb'\r\n\r\n')
+    _head_text = re.compile(rb'(?:[\t -~\x80-\xff]++|\r\n)*\r?')
 
     def __init__(self) -> None:
         super().__init__()
@@ -241,7 +248,8 @@ class RequestParser(Parser):
         if line is None:
             if data.startswith((b'\r', b'\n')):
                 return self.request(data.lstrip(b'\r\n'))
-            if len(data) >= LINE_BYTES_MAX and b'\n' not in data[:LINE_BYTES_MAX] and _IS_TEXT(data, 0, LINE_BYTES_MAX):
+            first = data[:LINE_BYTES_MAX]
+            if len(first) == LINE_BYTES_MAX and b'\n' not in first and self._head_text.fullmatch(first):
                 raise _target_too_long()
             self._hold(data, 0)
             return None
@@ -288,8 +296,16 @@ class RequestParser(Parser):
 
 
 class ResponseParser(Parser):
+    """Reads a backend's responses. As for nginx and Go, a line of the head may end with LF alone (RFC 9112, 2.2).
+
+    Such a head gets CR LF before anything else reads it. It is the last one on its connection: if the LF is text that
+    the backend has copied into a header, the rest of the response could pass for the answer to another client.
+    """
+
     _held_back = HOP_BY_HOP
     _special = _lines_named(HOP_BY_HOP)
+    _head_end = re.compile(rb'\n\r?\n')
+    _head_text = re.compile(rb'(?:[\t -~\x80-\xff]++|\r?\n)*\r?')
     _llhttp: HttpResponseParser
 
     def __init__(self) -> None:
@@ -308,11 +324,17 @@ class ResponseParser(Parser):
                 data = data.lstrip(b'\r\n')
                 continue
             start = 0 if line is None else line.end()
-            if not start or (end := data.find(b'\r\n\r\n', start - 2) + 4) < 4:
+            if not start or not (end := self._head_end.search(data, start - 1)):
                 self._hold(data, start)
                 return None
+            head = data[: end.end()]
+            data = data[end.end() :]
+            if head.count(b'\n') != head.count(b'\r\n'):
+                head = head.replace(b'\r\n', b'\n').replace(b'\n', b'\r\n')
+                start = head.index(b'\n') + 1
+                self._is_reusable = False
             response = Response()
-            special, data = self._head(response, data[:end], start), data[end:]
+            special = self._head(response, head, start)
             response.status = status = self._llhttp.get_status_code()
             if status >= 200 or status == 101:
                 break

@@ -260,6 +260,18 @@ def test_a_response_with_unclear_framing_is_refused_and_its_connection_closed(la
         assert backend.recv(1) == b''
 
 
+def test_a_backend_may_end_its_header_lines_with_lf_but_its_connection_is_not_used_again(lab: Lab, raw):
+    lab.ingress('/ raw')
+    with connect() as client:
+        client.sendall(GET + b'\r\n')
+        read(backend := raw())
+        backend.sendall(b'HTTP/1.1 200 OK\nX-A: 1\nContent-Length: 2\n\nok')
+        head = read(client, b'ok')
+        assert head.startswith(b'HTTP/1.1 200 OK\r\nX-A: 1\r\n'), head
+        assert head.count(b'\n') == head.count(b'\r\n'), head
+        assert backend.recv(1) == b''
+
+
 def test_no_spelling_of_a_forwarding_header_reaches_the_backend(lab: Lab):
     lab.ingress('/ a')
     seen = fetch('/', dict.fromkeys(('X_Forwarded_For', 'X-Forwarded_For', 'X_Real-IP', 'X_Own'), 'mine')).seen

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import random
+import re
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -101,10 +102,40 @@ def test_the_lines_that_are_passed_on_are_the_headers_that_llhttp_has_seen(line:
     assert accepted > 200
 
 
+def test_a_response_means_the_same_with_any_line_ends_and_however_it_is_cut():
+    rng, body = random.Random(0), b'a\n\nb\r\n\r\n'
+    lines = b'HTTP/1.1 103 Hints', b'', b'HTTP/1.1 200 OK', b'A: 1', b'Content-Length: %d' % len(body), b'B:', b''
+    for _ in range(200):
+        data = b''.join(line + rng.choice([b'\n', b'\r\n']) for line in lines) + body
+        reader, response, at = ResponseParser(), None, 0
+        while response is None and at < len(data):
+            piece = data[at : at + rng.choice([1, 1, 2, 100])]
+            response = reader.response(piece, Request())
+            at += len(piece)
+        assert (response.status, response.headers, response.length) == (200, b'A: 1\r\nB:\r\n', len(body)), data
+        assert response.body + data[at:] == body, data
+
+
+@pytest.mark.parametrize(
+    'rest',
+    [
+        b'A: 1\rB: 2\n\n',
+        b'Content-Length: 1\nContent-Length: 2\n\n',
+        b'Content-Length: 1\nTransfer-Encoding: chunked\n\n',
+        b'Transfer-Encoding: chunked\n\n1;x\na\r\n0\r\n\r\n',
+    ],
+)
+def test_lf_alone_makes_no_unclear_response_acceptable(rest: bytes):
+    with pytest.raises(Malformed):
+        ResponseParser().response(b'HTTP/1.1 200 OK\n' + rest, Request())
+
+
 def headers_by_llhttp(data: bytes, *, is_request: bool) -> list[tuple[bytes, bytes]]:
     seen = []
     callbacks = SimpleNamespace(on_header=lambda name, value: seen.append((name.lower(), value.strip())))
     llhttp = (httptools.HttpRequestParser if is_request else httptools.HttpResponseParser)(callbacks)
+    if not is_request:
+        data = re.sub(rb'\r?\n', b'\r\n', data)
     llhttp.feed_data(data[: data.index(b'\r\n\r\n') + 4])
     return seen
 

@@ -1,5 +1,6 @@
 """Outgoing HTTP: whole answers, limits, error texts, and no other way to make a request."""
 
+import asyncio
 import re
 from pathlib import Path
 
@@ -73,3 +74,15 @@ def test_no_component_goes_around_the_shared_client_or_the_listeners_of_its_env(
     files = [p for p in root.glob('k*/**/*.py') if 'agnhost' not in p.parts]  # agnhost runs inside containers
     found = {str(p.relative_to(root)) for p in files if around.search(p.read_text())}
     assert found == {'kcore/network/http.py', 'kcore/env/net.py'}
+
+
+async def test_the_client_of_probes_and_proxies_takes_header_lines_that_end_with_lf_alone():
+    async def answer(reader, writer):
+        await reader.readuntil(b'\r\n\r\n')
+        writer.write(b'HTTP/1.1 200 OK\nX-A: 1\nContent-Length: 2\n\nok')
+        writer.close()
+
+    backend = await asyncio.start_server(answer, '127.0.0.1', 0)
+    url = f'http://127.0.0.1:{backend.sockets[0].getsockname()[1]}/'
+    async with backend, http.session(Env.real()) as session, session.get(url) as response:
+        assert (response.headers['X-A'], await response.read()) == ('1', b'ok')

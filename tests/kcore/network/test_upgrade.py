@@ -112,6 +112,10 @@ def test_bytes_that_directly_follow_the_upgrade_response_are_not_lost() -> None:
     assert answered(SWITCH + b'first') == (101, ['a', 'b'], b'first')
 
 
+def test_the_lines_of_an_answer_may_end_with_lf_alone() -> None:
+    assert answered(b'HTTP/1.1 101 x\nX-Many: 1\r\nX-Many: 2\n', b'\na\r\n\r\n') == (101, ['1', '2'], b'a\r\n\r\n')
+
+
 def test_an_answer_may_come_in_pieces() -> None:
     assert answered(*(SWITCH[i : i + 7] for i in range(0, len(SWITCH), 7)), b'late') == (101, ['a', 'b'], b'late')
 
