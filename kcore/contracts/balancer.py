@@ -8,6 +8,14 @@ CONDITION = 'kubeling.dev/LoadBalancerAssigned'
 """The condition in the status of each Service that the built-in controller manages."""
 INGRESS_ANNOTATION = 'kubeling.dev/ingress-address'
 """A Service with the value `true` gets the first address of the pool."""
+ADDRESS_ANNOTATIONS = (
+    'metallb.io/loadBalancerIPs',
+    'metallb.universe.tf/loadBalancerIPs',
+    'kube-vip.io/loadbalancerIPs',
+    'lbipam.cilium.io/ips',
+    'io.cilium/lb-ipam-ips',
+)
+"""The annotations by which a Service asks other load balancers for addresses, separated by commas."""
 INGRESS_CLIENT = '127.255.255.1'
 """The source address of the built-in ingress's connections to backends."""
 LOWEST_PORT_ANNOTATION = 'kubeling.dev/lowest-port'

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from ipaddress import ip_address, ip_network
 
-from kcore.contracts.balancer import CONDITION, entries_of, served_port
+from kcore.contracts.balancer import ADDRESS_ANNOTATIONS, CONDITION, entries_of, served_port
 from kcore.contracts.ingress import LABELS, is_managed
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, controller_of, get_condition, key_of, spec_of
@@ -70,6 +70,6 @@ def release_unused(plan: Plan) -> None:
     """Delete unused Services. The ingress's stays if the user has restricted it, so that the next Ingress is too."""
     for service in filter(is_managed, plan.stores[SERVICES].list()):
         customised = not spec_of(service).keys().isdisjoint({'loadBalancerSourceRanges', 'loadBalancerIP'})
-        customised |= RANGES in annotations_of(service)
+        customised |= not annotations_of(service).keys().isdisjoint({RANGES, *ADDRESS_ANNOTATIONS})
         if (controller_of(service) or not customised) and key_of(service) not in plan.services:
             plan.write(Write('delete', SERVICES, service, service))

@@ -2,20 +2,26 @@
 
 A Service keeps its address while that is in the pool. A new one gets an unused address. If there is none, it shares an
 address on which its ports are free.
+
+An address in another load balancer's annotation is only a wish. Manifests are written for other networks, so a Service
+that cannot have it gets another one, and a warning.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 
+from kcontrol.controllers.loadbalancer import annotations as annotated
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import INGRESS_ANNOTATION, PORT_SHIFT, entries_of
 from kcore.meta.objects import Obj, annotations_of, key_of
 
 Port = tuple[int, str]
 PORT_MAX = 65_535
+WISHES_NAMED = 20
+"""The most addresses or annotations that a warning lists."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +43,8 @@ class Assignment:
     """The entries of `status.loadBalancer.ingress`; if there are none, the Service stays pending."""
     message: str
     succeeded: bool = False
+    ignored: Sequence[str] = ()
+    """A sentence for each thing that the Service asks for and does not get."""
 
 
 def assign(services: Iterable[Obj], settings: Settings) -> dict[str, Assignment]:
@@ -46,9 +54,15 @@ def assign(services: Iterable[Obj], settings: Settings) -> dict[str, Assignment]
     """
     ordered = sorted(services, key=lambda s: (s['metadata'].get('creationTimestamp', ''), key_of(s)))
     book = _Book(settings)
-    kept = {key_of(s): found for s in ordered if (found := book.keep(s))}
-    waiting = sorted((s for s in ordered if key_of(s) not in kept), key=lambda s: not book.requested(s))
-    return kept | {key_of(s): book.allocate(s) for s in waiting}
+    assigned = {key_of(s): found for s in ordered if (found := book.keep(s))}
+    assigned |= {key_of(s): book.allocate(s) for s in ordered if key_of(s) not in assigned and _demanded(s)}
+    assigned |= {key_of(s): found for s in ordered if (found := book.grant_wish(s))}
+    assigned |= {key_of(s): book.allocate(s) for s in ordered if key_of(s) not in assigned}
+    return {key_of(s): replace(assigned[key_of(s)], ignored=list(book.ignored(s))) for s in ordered}
+
+
+def _demanded(service: Obj) -> str:
+    return str(service['spec'].get('loadBalancerIP') or '')
 
 
 class _Book:
@@ -60,16 +74,53 @@ class _Book:
 
     def requested(self, service: Obj) -> list[str]:
         """The addresses that the Service must have; empty if any will do."""
-        if address := service['spec'].get('loadBalancerIP'):
+        if address := _demanded(service):
             return [address]
         return [*self._settings.pool] if self._settings.whole else []
 
     def keep(self, service: Obj) -> Assignment | None:
         held = [str(entry.get('ip')) for entry in entries_of(service)]
-        addresses = self.requested(service) or [a for a in held[:1] if a in self._settings.pool]
+        wished = self._wished(service)
+        if held == [wished]:
+            addresses = held
+        else:
+            addresses = self.requested(service) or [a for a in held[:1] if a in self._settings.pool]
         if set(held).isdisjoint(addresses) or self._refusal(service, addresses):
             return None
         return self._take(service, addresses)
+
+    def _wished(self, service: Obj) -> str:
+        """The first annotated address that this cluster has; empty if there is none, or `loadBalancerIP` is set."""
+        if _demanded(service):
+            return ''
+        return next((wish.address for wish in annotated.wishes(service) if self._has(wish.address)), '')
+
+    def _has(self, address: str) -> bool:
+        return address in self._settings.pool or address in self._settings.loopback
+
+    def grant_wish(self, service: Obj) -> Assignment | None:
+        """Assign the annotated address if it is free. An address that the Service leaves is free in the next pass."""
+        wished = self._wished(service)
+        if not wished or self._refusal(service, [wished]):
+            return None
+        return self._take(service, [wished])
+
+    def ignored(self, service: Obj) -> Iterator[str]:
+        """What the Service asks for in vain, once all addresses are assigned."""
+        wished = self._wished(service)
+        for address, annotation in annotated.wishes(service)[:WISHES_NAMED]:
+            if _demanded(service):
+                why = '' if address == _demanded(service) else 'loadBalancerIP takes precedence'
+            elif not self._has(address):
+                why = f'it is not in the pool ({self._settings.pool})'
+            else:
+                why = self._refusal(service, [address]) if address == wished else 'a Service gets one address'
+            if why:
+                yield f'The address {address[:50]} of {annotation} is ignored: {why}'
+        if keys := annotated.without_effect(service):
+            yield f'These annotations are for other load balancers, and are ignored: {", ".join(keys[:WISHES_NAMED])}'
+        if ports := [f'{number}/SCTP' for (number, protocol), _ in self._ports(service) if protocol == 'SCTP']:
+            yield f'Only TCP and UDP are forwarded, not {", ".join(ports)}'
 
     def allocate(self, service: Obj) -> Assignment:
         if addresses := self.requested(service):
@@ -87,12 +138,12 @@ class _Book:
 
     def _refusal(self, service: Obj, addresses: Iterable[str]) -> str:
         for address in addresses:
-            if address not in self._settings.pool and address not in self._settings.loopback:
+            if not self._has(address):
                 return f'loadBalancerIP {address} is not in the pool ({self._settings.pool})'
             for port in chain(*self._ports(service)):
                 if f'{address}:{port[0]}' in self._settings.reserved:
                     return f'a component of the cluster uses {address}:{port[0]}'
-                if owner := self._owners.get(address, {}).get(port):
+                if (owner := self._owners.get(address, {}).get(port)) and owner != key_of(service):
                     return f'Service {owner} uses {address}:{port[0]}/{port[1]}'
         return ''
 

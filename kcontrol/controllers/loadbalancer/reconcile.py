@@ -123,8 +123,11 @@ async def _write(c: Ctx, service: Obj, assignment: Assignment | None) -> bool:
     entries, status = assignment.entries, copy.deepcopy(status_of(service))
     status['loadBalancer'] = {'ingress': entries} if entries else {}
     reason = 'EnsuredLoadBalancer' if assignment.succeeded else 'SyncLoadBalancerFailed'
-    set_condition({'status': status}, CONDITION, str(bool(entries)), c.now(), reason=reason, message=assignment.message)
+    message = '. '.join((assignment.message, *assignment.ignored))
+    set_condition({'status': status}, CONDITION, str(bool(entries)), c.now(), reason=reason, message=message)
     changed = await c.patch_status(SERVICES, service, status)
     if changed:
         c.event(service, 'Normal' if assignment.succeeded else 'Warning', reason, assignment.message)
+        if assignment.ignored:
+            c.event(service, 'Warning', 'LoadBalancerSettingIgnored', '. '.join(assignment.ignored))
     return changed
