@@ -26,7 +26,8 @@ from kcore.meta.objects import Obj
 from kctl.errors import CliError, Unreachable, refusal
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
-from kctl.verbs.logs import default_container, pods_of, valid_container
+from kctl.verbs.lib.workloads import pods_of
+from kctl.verbs.logs import default_container, valid_container
 
 if TYPE_CHECKING:
     import aiohttp

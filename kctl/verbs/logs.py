@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import threading
 from collections.abc import Iterable, Sequence
@@ -12,15 +13,15 @@ import click
 
 from kcore.env import RealClock
 from kcore.logql.model import LEVELS, LINES_MAX, NO_ANSWER, SECOND, format_nano, nanoseconds
-from kcore.meta import selectors
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, spec_of, status_of
+from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
 from kctl.durations import seconds
 from kctl.errors import CliError, Refused, Unreachable
-from kctl.verbs.lib.logsearch import Line, LogSearch, query_of
+from kctl.verbs.lib.logsearch import Line, LogSearch, matchers_of, matching, query_of
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import named
+from kctl.verbs.lib.targets import Target, named
+from kctl.verbs.lib.workloads import JOB_NAME, jobs_of, pods_of, selector_of
 
 STREAMS_MAX = 5
 """Logs followed at once unless --max-log-requests says otherwise; more is an error."""
@@ -124,9 +125,9 @@ def _refuse(options: dict[str, Any], names: Sequence[str], why: str) -> None:
 def _search(session: Session, options: dict[str, Any]) -> int:
     """Print lines from the log store, oldest first. Fails if a node's lines are missing."""
     _refuse(options, ('previous', 'limit_bytes'), 'cannot be used with --search')
-    pod, container, selector = _searched(session, options)
+    pod, container, matchers = _searched(session, options)
     namespace = '' if options['all_namespaces'] else session.namespace
-    query = query_of({'namespace': namespace, 'pod': pod, 'container': container}, selector, options)
+    query = query_of({'namespace': namespace, 'pod': pod, 'container': container}, matchers, options)
     search = LogSearch(session, {'query': query, **_period(options)})
     tail = -1 if options['tail'] is None else options['tail']
     pages: Iterable[list[Line]]
@@ -152,8 +153,8 @@ def _search(session: Session, options: dict[str, Any]) -> int:
     return int(any(NO_ANSWER in text for text in search.warnings) and not options['ignore_errors'])
 
 
-def _searched(session: Session, options: dict[str, Any]) -> tuple[str, str, str]:
-    """Pod, container and label selector, each of which may be empty. The pod need not exist any more."""
+def _searched(session: Session, options: dict[str, Any]) -> tuple[str, str, list[str]]:
+    """Pod, container and matchers of labels, each of which may be empty. The pod need not exist any more."""
     args: list[str] = [*options['args'], '', '']
     target, container, *more = args
     if any(more):
@@ -162,9 +163,26 @@ def _searched(session: Session, options: dict[str, Any]) -> tuple[str, str, str]
         raise CliError('only a selector (-l) or a POD name is allowed')
     kind, _, name = target.rpartition('/')
     if not kind or session.catalog.find(kind).resource == PODS:
-        return name, container or options['container'], options['selector']
-    workload = named(session, [target])[0]
-    return '', container or options['container'], _selector(session.http.get(workload.path), workload.label)
+        return name, container or options['container'], matchers_of(options['selector'])
+    return '', container or options['container'], _of_workload(session, named(session, [target])[0])
+
+
+def _of_workload(session: Session, workload: Target) -> list[str]:
+    """The matchers for a workload's pods. Jobs are found by name, since the store's lines outlive them."""
+    resource = workload.known.resource.qualified
+    if resource == 'jobs.batch':
+        try:
+            job = session.http.get(workload.path)
+        except Refused as e:
+            if e.code != 404:
+                raise
+            return matchers_of(f'{JOB_NAME}={workload.name}')
+        return matchers_of(selector_of(job, workload.label))
+    obj = session.http.get(workload.path)
+    if resource == 'cronjobs.batch':
+        scheduled = f'{re.escape(workload.name)}-[0-9]{{8,}}'  # the minutes since 1970
+        return [matching(JOB_NAME, '|'.join([scheduled, *map(re.escape, jobs_of(session, obj))]))]
+    return matchers_of(selector_of(obj, workload.label))
 
 
 def _period(options: dict[str, Any]) -> dict[str, str]:
@@ -207,30 +225,6 @@ def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
     if len(found) > 1:
         warn(f'Found {len(found)} pods, using pod/{found[0]["metadata"]["name"]}')
     return found[:1]
-
-
-def pods_of(session: Session, obj: Obj, label: str) -> list[Obj]:
-    """The pods of a workload, the most useful one first. Raises CliError when there is none."""
-    found = session.items(session.catalog.find('pods'), labels=_selector(obj, label))
-    if not found:
-        raise CliError(f'no pods found for {label}')
-    return sorted(found, key=_preference)
-
-
-def _selector(obj: Obj, label: str) -> str:
-    selector = spec_of(obj).get('selector')
-    if not selector:
-        raise CliError(f'cannot get the logs from {label}: it does not select pods')
-    if obj['kind'] in ('Service', 'ReplicationController'):
-        selector = {'matchLabels': selector}
-    return str(selectors.from_label_selector(selector))
-
-
-def _preference(pod: Obj) -> tuple[bool, bool, str]:
-    """The sort key that puts running pods first, and of those the one that has run longest."""
-    status = status_of(pod)
-    ready = any(c.get('type') == 'Ready' and c.get('status') == 'True' for c in status.get('conditions') or ())
-    return status.get('phase') != 'Running', not ready, status.get('startTime') or '~'
 
 
 def _container_names(pod: Obj) -> list[str]:

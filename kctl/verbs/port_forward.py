@@ -54,7 +54,7 @@ def command(session: Session, target: str, ports: tuple[str, ...], address: str)
 
 def _pod(session: Session, text: str) -> tuple[Obj, Obj | None]:
     """The pod, and the Service that was named if one was. Raises CliError, Refused."""
-    from kctl.verbs.logs import pods_of  # noqa: PLC0415 — only this verb and exec need both
+    from kctl.verbs.lib.workloads import pods_of  # noqa: PLC0415 — a pod needs none of it
 
     target = named(session, [text], default_kind='pods')[0]
     obj = session.http.get(target.path)

@@ -26,16 +26,22 @@ class Line(NamedTuple):
     text: str
 
 
-def query_of(exact: Mapping[str, str], selector: str, options: Mapping[str, Any]) -> str:
-    """Build the LogQL query.
-
-    exact: values of stream labels, empty for all. selector: of pod labels. Raises CliError.
-    """
+def matchers_of(selector: str) -> list[str]:
+    """The LogQL matchers for a selector of pod labels. Raises CliError."""
     try:
-        requirements = selectors.parse_label_selector(selector).requirements
+        return [_matcher(requirement) for requirement in selectors.parse_label_selector(selector).requirements]
     except selectors.SelectorError as e:
         raise CliError(f'invalid selector "{selector}": {e}') from None
-    query = _selector(exact, *map(_matcher, requirements))
+
+
+def matching(label: str, pattern: str) -> str:
+    """The LogQL matcher for pods whose label matches a regular expression."""
+    return f'{pod_label_name(label)}=~{_quoted(pattern)}'
+
+
+def query_of(exact: Mapping[str, str], matchers: Iterable[str], options: Mapping[str, Any]) -> str:
+    """Build the LogQL query. exact: values of stream labels, empty for all."""
+    query = _selector(exact, *matchers)
     text, is_regex = options['search'] or '', options['regexp']
     if text and options['ignore_case']:
         text, is_regex = '(?i)' + (text if is_regex else re.escape(text)), True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -10,26 +11,40 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from kcore.meta.selectors import parse_label_selector
 from kctl.main import main
 from tests.support.servers import serving
 
 
-def pod(name: str, *containers: str, phase: str = 'Running') -> dict[str, Any]:
+def pod(name: str, *containers: str, phase: str = 'Running', job: str = '') -> dict[str, Any]:
     return {
-        'metadata': {'name': name, 'namespace': 'default', 'labels': {'app': 'x'}},
+        'metadata': {'name': name, 'namespace': 'default', 'labels': {'app': 'x', 'job-name': job}},
         'spec': {'containers': [{'name': c} for c in containers]},
         'status': {'phase': phase, 'startTime': f'2026-01-01T00:00:0{len(name)}Z'},
     }
 
 
 PODS = {
-    p['metadata']['name']: p for p in (pod('one', 'main'), pod('two', 'a', 'b'), pod('waits', 'c', phase='Pending'))
+    p['metadata']['name']: p
+    for p in (pod('one', 'main'), pod('two', 'a', 'b', job='by-hand'), pod('waits', 'c', phase='Pending'))
 }
 DEPLOYMENT = {'kind': 'Deployment', 'metadata': {'name': 'web'}, 'spec': {'selector': {'matchLabels': {'app': 'x'}}}}
 RESOURCES = {
     '/api': [('', 'v1', [('pods', 'Pod', 'po')])],
-    '/apis': [('apps', 'v1', [('deployments', 'Deployment', 'deploy')])],
+    '/apis': [
+        ('apps', 'v1', [('deployments', 'Deployment', 'deploy')]),
+        ('batch', 'v1', [('cronjobs', 'CronJob', 'cj'), ('jobs', 'Job', 'job')]),
+        ('example.com', 'v1', [('widgets', 'Widget', 'wd')]),
+    ],
 }
+OWNED = {'ownerReferences': [{'kind': 'CronJob', 'name': 'nightly', 'controller': True}]}
+ANSWERS = {
+    'web': DEPLOYMENT,
+    'nightly': {'kind': 'CronJob', 'metadata': {'name': 'nightly'}, 'spec': {}},
+    'plain': {'kind': 'Widget', 'metadata': {'name': 'plain'}, 'spec': {'selector': {'app': 'x'}}},
+    'jobs': {'items': [{'metadata': {'name': 'by-hand', **OWNED}}, {'metadata': {'name': 'nightly-2-29000000'}}]},
+}
+JOBS_IN_THE_LOG_STORE = ('nightly-29000000', 'by-hand', 'nightly-2-29000000', 'nightly-1')
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -43,16 +58,26 @@ class Handler(BaseHTTPRequestHandler):
             return self._json(_discovery(url.path))
         if parts[-1] == 'log':
             return self._log(parts[-2], {k: v[0] for k, v in parse_qs(url.query).items()})
+        if parts[-1] == 'query_range':
+            return self._search(parse_qs(url.query)['query'][0])
         if parts[-1] == 'pods':
-            return self._json({'items': [*PODS.values()]})
-        if parts[-1] == 'web':
-            return self._json(DEPLOYMENT)
+            selector = parse_label_selector(parse_qs(url.query)['labelSelector'][0])
+            return self._json({'items': [one for one in PODS.values() if selector.matches(one['metadata']['labels'])]})
+        if parts[-1] in ANSWERS:
+            return self._json(ANSWERS[parts[-1]])
         if parts[-1] == 'busy' and Handler.busy:
             Handler.busy -= 1
             return self._json({'kind': 'Status', 'code': 429, 'message': 'later'}, 429, {'Retry-After': '0'})
         if parts[-1] in PODS or parts[-1] == 'busy':
             return self._json(PODS.get(parts[-1], PODS['one']))
         return self._json({'kind': 'Status', 'reason': 'NotFound', 'message': 'pods "no" not found', 'code': 404}, 404)
+
+    def _search(self, query: str) -> None:
+        """Each selected Job has one line, its name. A query without a Job is sent back."""
+        found = re.search(r'job_name=~(".*?")', query)
+        lines = [job for job in JOBS_IN_THE_LOG_STORE if re.fullmatch(json.loads(found[1]), job)] if found else [query]
+        stream = dict.fromkeys(('namespace', 'pod', 'container', 'node'), 'x')
+        self._json({'data': {'result': [{'stream': stream, 'values': [*enumerate(lines)]}]}})
 
     def _log(self, name: str, params: dict[str, str]) -> None:
         asked = ','.join(f'{k}={v}' for k, v in sorted(params.items()))
@@ -192,3 +217,21 @@ def test_an_unreachable_server_is_reported_in_one_line(tmp_path, capfd):
 def test_a_wrong_command_line_is_reported_with_exit_code_1(capfd, args, message):
     assert main(args) == 1
     assert capfd.readouterr().err == message
+
+
+@pytest.mark.parametrize(
+    ('target', 'lines'),
+    [
+        ('cronjob/nightly', ['nightly-29000000', 'by-hand']),
+        ('job/nightly-1', ['nightly-1']),
+        ('widget/plain', ['{namespace="default", app=~"x"}']),
+    ],
+)
+def test_a_search_finds_the_pods_of_a_workload_and_of_deleted_jobs(kctl, target, lines):
+    code, out, err = kctl('logs', '--search', '', target)
+    assert (code, out.replace('[pod/x/x] ', '').splitlines()) == (0, lines), err
+
+
+def test_the_log_of_a_cron_job_is_that_of_its_newest_job(kctl):
+    code, out, err = kctl('logs', 'cronjob/nightly')
+    assert (code, out.partition(' ')[0]) == (0, 'two'), err
