@@ -105,9 +105,9 @@ class ApiConfig(Config):
         False, description='Serve the pod templates that 0.2.0 stored unchanged; needed while its API servers run.'
     )
     audit_policy_file: Path | None = Field(None, description='Audit policy (YAML).')
-    audit_log_path: Path | None = Field(None, description='File for audit events, one JSON object per line.')
-    audit_log_maxsize: int = Field(100, ge=1, description='MiB after which the audit log is renamed to <name>.1.')
-    audit_log_maxbackup: int = Field(1, ge=0, le=1000, description='Number of rotated audit logs to keep.')
+    audit_log_path: Path | None = Field(None, description='File for audit events as lines of JSON; -: stdout.')
+    audit_log_maxsize: int = Field(100, ge=0, description='MiB after which the audit log becomes <name>.1; 0: 100.')
+    audit_log_maxbackup: int = Field(1, ge=0, description='Number of rotated audit logs to keep; 0: all.')
     history_dir: Path | None = Field(
         None, description='Directory for the history of objects, one per server; default: at most 32 MiB of memory.'
     )
@@ -115,8 +115,8 @@ class ApiConfig(Config):
     history_max_mib: int = Field(256, ge=1, description='MiB after which the oldest history is deleted.')
     watch_history_mib: int = Field(64, ge=1, description='MiB of recent changes that are kept for watches to resume.')
     event_ttl_s: int = Field(3600, ge=10, description='Seconds that Events are kept.')
-    max_requests_inflight: int = Field(400, ge=1, description='Concurrent reads before 429.')
-    max_mutating_requests_inflight: int = Field(200, ge=1, description='Concurrent writes before 429.')
+    max_requests_inflight: int = Field(400, ge=0, description='Concurrent reads before 429; 0: no limit.')
+    max_mutating_requests_inflight: int = Field(200, ge=0, description='Concurrent writes before 429; 0: no limit.')
     request_timeout_s: float = Field(60.0, gt=0, description='Timeout of all requests except watches and streams.')
 
     @property
@@ -134,9 +134,10 @@ class ApiConfig(Config):
     @field_validator('service_cidr')
     @classmethod
     def _network(cls, value: str) -> str:
-        if ipaddress.ip_network(value).num_addresses < 16:
+        network = ipaddress.ip_network(value, strict=False)
+        if network.num_addresses < 16:
             raise ValueError('must hold at least 16 addresses')
-        return value
+        return str(network)
 
     @property
     def proxy_client_pair(self) -> tuple[str, str] | None:

@@ -11,6 +11,7 @@ from pydantic import AfterValidator, Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kclient.election import Timing
+from kcontrol import aliases
 from kcore.config import Address, Config, IpAddress, Networks
 
 
@@ -30,6 +31,16 @@ def _cidr(value: str) -> str:
     return value
 
 
+def _our_controllers(asked: tuple[str, ...]) -> tuple[str, ...]:
+    found: list[str] = []
+    for entry in asked:
+        if entry.removesuffix('-controller') == '-ttl-after-finished':
+            raise ValueError('ttl-after-finished is a part of the controller job, and cannot be turned off alone')
+        sign = '-' if entry.startswith('-') else ''
+        found += [sign + name for name in aliases.ours(entry.removeprefix('-'))]
+    return tuple(found)
+
+
 class ControlConfig(Config):
     """Run Kubeling's controllers and scheduler."""
 
@@ -45,7 +56,9 @@ class ControlConfig(Config):
     load_balancer_cidr: Annotated[str, AfterValidator(_cidr)] = Field(
         '127.192.0.0/16', description='Addresses of load balancers, unless ConfigMap kube-system/load-balancer has any.'
     )
-    controllers: tuple[str, ...] = Field(('*',), description='Controllers to run: * for all, -name to disable one.')
+    controllers: Annotated[tuple[str, ...], AfterValidator(_our_controllers)] = Field(
+        ('*',), description='Controllers to run: * for all, -name to disable one.'
+    )
     scheduler: bool = Field(True, description='Run the scheduler too.')
     scheduler_config: Path | None = Field(None, description='KubeSchedulerConfiguration file with the profiles.')
     ingress_kubeconfig: Path | None = Field(None, description='Kubeconfig of the ingress proxy; without it none runs.')
@@ -64,7 +77,7 @@ class ControlConfig(Config):
     node_startup_grace_period_s: float = Field(
         60.0, gt=0, description='Time that a new node has for its first heartbeat.'
     )
-    terminated_pod_gc_threshold: int = Field(12_500, ge=0, description='Number of finished pods to keep; 0: all.')
+    terminated_pod_gc_threshold: int = Field(12_500, description='Number of finished pods to keep; 0 or less: all.')
 
     legacy_service_account_token_clean_up_period_s: float = Field(
         365 * 86400.0,

@@ -10,9 +10,10 @@ import argparse
 import contextlib
 import ipaddress
 import json
+import re
 import sys
 from collections.abc import Sequence
-from typing import Annotated, Any, ClassVar, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Self, TypeVar, get_origin
 
 from pydantic import AfterValidator, Field, ValidationError, ValidationInfo, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
@@ -20,6 +21,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 from kcore.log import Level
 
 C = TypeVar('C', bound='Config')
+_SURROGATE = re.compile(r'[\ud800-\udfff]')
 
 
 def is_address(value: str) -> bool:
@@ -79,7 +81,10 @@ class Config(BaseSettings):
     @field_validator('*', mode='before')
     @classmethod
     def _from_text(cls, value: Any, info: ValidationInfo) -> Any:
-        return _parse(cls, info.field_name or '', value)
+        name = info.field_name or ''
+        if 'Path' not in str(cls.model_fields[name].annotation) and not _is_utf8(value):
+            raise ValueError('is not UTF-8')
+        return _parse(cls, name, value)
 
     @classmethod
     def load(cls, argv: Sequence[str] | None = None, *, prog: str) -> Self:
@@ -91,14 +96,45 @@ class Config(BaseSettings):
             if field.annotation is bool:
                 parser.add_argument(flag, action=argparse.BooleanOptionalAction, default=argparse.SUPPRESS, help=text)
             else:
-                parser.add_argument(flag, default=argparse.SUPPRESS, metavar=name.upper(), help=text)
-        given = vars(parser.parse_args(argv))
+                action = 'append' if get_origin(field.annotation) is tuple else 'store'
+                parser.add_argument(flag, action=action, default=argparse.SUPPRESS, metavar=name.upper(), help=text)
+        words = [_as_switch(cls, word) for word in (sys.argv[1:] if argv is None else argv)]
+        given = vars(parser.parse_args(words))
+        for name, value in given.items():
+            if isinstance(value, list):
+                given[name] = _joined([_parse(cls, name, text) for text in value])
         try:
             return cls(**given)
         except ValidationError as e:
             for line in explain(e):
                 print(f'{prog}: {line}', file=sys.stderr)
             raise SystemExit(2) from None
+
+
+def _is_utf8(value: Any) -> bool:
+    """Whether a text, or each in a list, was UTF-8. Python keeps other bytes of a command line as surrogates."""
+    items = value if isinstance(value, list | tuple) else [value]
+    return not any(isinstance(item, str) and _SURROGATE.search(item) for item in items)
+
+
+def _as_switch(cls: type[Config], word: str) -> str:
+    """Turn Go's `--flag=false` into `--no-flag`, and `--flag=true` into `--flag`. Any other word stays."""
+    flag, _, value = word.partition('=')
+    name = flag.removeprefix('--')
+    field = cls.model_fields.get(name.replace('-', '_'))
+    if name == flag or field is None or field.annotation is not bool:
+        return word
+    if value.lower() in ('1', 't', 'true'):
+        return flag
+    return f'--no-{name}' if value.lower() in ('0', 'f', 'false') else word
+
+
+def _joined(lists: Sequence[Any]) -> Any:
+    """The items of a repeated flag. A value that is no list is returned for pydantic to refuse."""
+    for value in lists:
+        if not isinstance(value, list | tuple):
+            return value
+    return tuple(item for value in lists for item in value)
 
 
 def explain(e: ValidationError) -> list[str]:
@@ -116,7 +152,7 @@ def _parse(cls: type[Config], name: str, value: Any) -> Any:
     if not isinstance(value, str):
         return value
     if kind.startswith(('tuple[', 'dict[')) and value.lstrip().startswith(('[', '{')):
-        with contextlib.suppress(ValueError):  # `[::1]:80` is no JSON
+        with contextlib.suppress(ValueError, RecursionError):  # `[::1]:80` is no JSON
             return json.loads(value)
     if kind.startswith('tuple['):
         return tuple(part.strip() for part in value.split(',') if part.strip())

@@ -10,9 +10,8 @@ from kctl.errors import CliError
 
 def seconds(text: str) -> float:
     """Parse a duration into seconds. Raises CliError."""
-    if re.fullmatch(r'[-+]?\d+(\.\d+)?', text):
-        return float(text)
+    unit = 's' if re.fullmatch(r'[-+]?[0-9]+(\.[0-9]+)?', text) else ''
     try:
-        return duration_ns(text, UNITS_WITH_DAYS) / 1e9
+        return duration_ns(text + unit, UNITS_WITH_DAYS) / 1e9
     except ValueError:
         raise CliError(f'invalid duration "{text}": expected a number with a unit, such as 30s, 5m or 1h30m') from None

@@ -8,15 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Literal
 
 import orjson
 import structlog
-import yaml
 
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
+from kcore import goyaml
 from kcore.env import AppendFile, Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
@@ -26,6 +27,7 @@ from kcore.tasks import BadSetting
 Level = Literal['None', 'Metadata', 'Request', 'RequestResponse']
 LEVELS = frozenset({'None', 'Metadata', 'Request', 'RequestResponse'})
 STAGES = frozenset({'RequestReceived', 'ResponseStarted', 'ResponseComplete', 'Panic'})
+STANDARD_OUTPUT = Path('-')
 API_VERSION = 'audit.k8s.io/v1'
 POLICY_FIELDS = frozenset({'apiVersion', 'kind', 'metadata', 'rules', 'omitStages', 'omitManagedFields'})
 RESOURCE_FIELDS = frozenset({'group', 'resources', 'resourceNames'})
@@ -78,10 +80,12 @@ class Policy:
     def load(path: Path, env: Env, gates: Gates = DEFAULT) -> Policy:
         """Read and validate a policy file. Raises BadPolicy."""
         try:
-            document = yaml.safe_load(env.disk.read(path))
+            document = goyaml.load_settings(env.disk.read(path))
             rules = tuple(document['rules'])
             broken = next(_complaints(document, gates), None)
-        except (OSError, KeyError, TypeError, AttributeError, yaml.YAMLError) as e:
+        except goyaml.ERRORS as e:
+            raise BadPolicy(goyaml.complaint(e, path)) from None
+        except (OSError, KeyError, TypeError, AttributeError) as e:
             raise BadPolicy(f'{path}: no audit policy with rules ({e})') from None
         if broken is not None:
             raise BadPolicy(f'{path}: {broken}')
@@ -178,7 +182,10 @@ def _resource(rule: Obj, info: RequestInfo) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Rotation:
-    """A log larger than `size_bytes` is renamed to `<name>.1`, and older ones move on up to `<name>.<backups>`."""
+    """A log larger than `size_bytes` is renamed to `<name>.1`, and older ones move on up to `<name>.<backups>`.
+
+    With 0 backups all are kept, as in Kubernetes.
+    """
 
     size_bytes: int = FILE_BYTES_MAX
     backups: int = 1
@@ -193,7 +200,7 @@ class AuditLog:
         self._env = env
         self._rotation = rotation
         try:
-            self._file: AppendFile | None = env.disk.open_append(path)
+            self._file: AppendFile | None = None if path == STANDARD_OUTPUT else env.disk.open_append(path)
         except OSError as e:
             raise BadPolicy(f'--audit-log-path {path}: {e.strerror}') from None
         self._torn = False
@@ -206,6 +213,9 @@ class AuditLog:
         }  # fmt: skip
         line = orjson.dumps(event) + b'\n'
         try:
+            if self._path == STANDARD_OUTPUT:
+                print(line.decode(), end='', flush=True)
+                return
             if self._file is None:
                 self._file = self._env.disk.open_append(self._path)
             self._append(self._file, line)
@@ -225,13 +235,11 @@ class AuditLog:
 
     def _rotate(self) -> None:
         self.close()
-        name = self._path.name
-        names = [self._path, *(self._path.with_name(f'{name}.{n}') for n in range(1, self._rotation.backups + 1))]
-        for new, old in zip(names[:0:-1], names[-2::-1], strict=True):
-            if self._env.disk.exists(old):
-                self._env.disk.rename(old, new)
-        if not self._rotation.backups:
-            self._env.disk.remove(self._path)
+        paths = [self._path]
+        while self._env.disk.exists(paths[-1]) and not 0 < self._rotation.backups < len(paths):
+            paths.append(self._path.with_name(f'{self._path.name}.{len(paths)}'))
+        for new, old in pairwise(reversed(paths)):
+            self._env.disk.rename(old, new)
 
     def close(self) -> None:
         if self._file is not None:

@@ -14,6 +14,8 @@ from kcore.contracts.users import NODES_GROUP
 _READS = frozenset({'get', 'list', 'watch', 'head'})
 EXEMPT_PATHS = ('/healthz', '/livez', '/readyz')
 EXEMPT_RESOURCES = frozenset({'leases'})
+UNLIMITED_SEATS = 1_000_000
+"""The seats that priority and fairness shares out if neither reads nor writes have a limit."""
 SYSTEM_USERS = ('system:kube-controller-manager', 'system:kube-scheduler', 'system:apiserver')
 
 
@@ -28,7 +30,7 @@ def exempt(info: RequestInfo, user: User) -> bool:
 
 
 class InFlight:
-    """Counts the reads and the writes in flight, each against its limit."""
+    """Counts the reads and the writes in flight, each against its limit. A limit of 0 is none."""
 
     def __init__(self, reads_max: int, writes_max: int) -> None:
         self.limits = {'readOnly': reads_max, 'mutating': writes_max}
@@ -37,7 +39,7 @@ class InFlight:
     def enter(self, info: RequestInfo) -> str:
         """Admit a request, and return the name of its counter for `leave`. Raises Refused."""
         kind = 'readOnly' if info.verb in _READS else 'mutating'
-        if self.counts[kind] >= self.limits[kind]:
+        if 0 < self.limits[kind] <= self.counts[kind]:
             raise Refused('concurrency-limit', f'the limit is {self.limits[kind]} {kind} requests at once')
         self.counts[kind] += 1
         return kind

@@ -126,8 +126,8 @@ class ApiServer(Services):
         self.deadlines = Deadlines()
         reads_max, writes_max = config.max_requests_inflight, config.max_mutating_requests_inflight
         self.in_flight = inflight.InFlight(reads_max, writes_max)
-        self.fairness = Fairness(self.cache, reads_max + writes_max, env.clock.monotonic)
-        rotation = Rotation(config.audit_log_maxsize * 2**20, config.audit_log_maxbackup)
+        self.fairness = Fairness(self.cache, reads_max + writes_max or inflight.UNLIMITED_SEATS, env.clock.monotonic)
+        rotation = Rotation((config.audit_log_maxsize or 100) * 2**20, config.audit_log_maxbackup)
         self.audit_log = audit_log(config.audit_policy_file, config.audit_log_path, env, rotation, gates)
         self.streams = 0
         self.faults = Faults(env.rng)

@@ -14,6 +14,9 @@ HARMLESS = ('advertise-client-urls', 'listen-peer-urls', 'unsafe-no-fsync')
 
 
 def main(flags: Flags, warn: Warn) -> int:
-    settings: dict[str, Any] = {'listen': flags.address('listen-client-urls'), 'data_dir': flags.one('data-dir')}
+    listen, *others = flags.addresses('listen-client-urls')
+    for address in others:
+        warn(f'--listen-client-urls: {address} is ignored: the store listens at one address')
+    settings: dict[str, Any] = {'listen': listen, 'data_dir': flags.one('data-dir')}
     flags.warn_of_rest(HARMLESS, warn)
     return process.main('etcd', server.run, StoreConfig(**settings))

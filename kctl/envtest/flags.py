@@ -25,8 +25,8 @@ class Flags:
                 raise BadSetting(f'{word!r} is no flag')
             name, equals, value = word.lstrip('-').partition('=')
             if not equals:
-                value = words.popleft() if words and not words[0].startswith('-') else 'true'
-            self.left.setdefault(name, []).append(value)
+                value = words.popleft() if words and not re.match(r'-+[a-zA-Z]', words[0]) else 'true'
+            self.left.setdefault(name.replace('_', '-'), []).append(value)
 
     def one(self, name: str, default: str | None = None) -> str:
         """The last value of a flag. Raises BadSetting if it has none and no default."""
@@ -35,15 +35,22 @@ class Flags:
             raise BadSetting(f'--{name} is required')
         return value
 
+    def each(self, name: str) -> list[str]:
+        """The values of a flag that may be repeated, and whose commas belong to the value."""
+        return [value for value in self.left.pop(name, ()) if value]
+
     def many(self, name: str) -> list[str]:
         """The items of a flag that may be repeated and takes a list with commas."""
-        return [item.strip() for value in self.left.pop(name, ()) for item in value.split(',') if item.strip()]
+        return [item.strip() for value in self.each(name) for item in value.split(',') if item.strip()]
 
-    def address(self, name: str) -> str:
-        """`HOST:PORT` of the first URL in a flag. Raises BadSetting."""
-        if not (found := re.match(r'http://([^/,]+:\d+)', self.one(name))):
+    def addresses(self, name: str) -> list[str]:
+        """`HOST:PORT` of each URL in a flag; at least one. Raises BadSetting."""
+        if not (urls := self.many(name)):
+            raise BadSetting(f'--{name} is required')
+        found = [url.removeprefix('http://').removesuffix('/') for url in urls]
+        if not all(re.fullmatch(r'[^/]+:\d+', address) for address in found):
             raise BadSetting(f'--{name} must be http://HOST:PORT')
-        return found[1]
+        return found
 
     def warn_of_rest(self, harmless: Sequence[str], warn: Warn) -> None:
         for name in self.left:

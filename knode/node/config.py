@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, model_validator
+from pydantic import AfterValidator, Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Address, Config, IpAddress
@@ -93,7 +93,9 @@ class NodeConfig(Config):
     machine_programs: MachinePrograms = Field(
         'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."
     )
-    pod_pids_limit: int = Field(0, ge=0, description='Maximum processes per pod; 0: no limit. Needs control groups.')
+    pod_pids_limit: Annotated[int, AfterValidator(lambda limit: max(limit, 0))] = Field(
+        0, ge=-1, description='Maximum processes per pod; 0 or -1: no limit. Needs control groups.'
+    )
     max_container_restart_period_s: float = Field(
         300.0, ge=1, le=300, description='Longest back-off of a container that crashes; from Kubernetes 1.35 on.'
     )

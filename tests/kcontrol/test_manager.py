@@ -6,6 +6,7 @@ import asyncio
 import base64
 import dataclasses
 import re
+from pathlib import Path
 
 import aiohttp
 import pytest
@@ -15,6 +16,7 @@ from kclient.api import Client
 from kclient.discovery import Discovery, Served
 from kclient.errors import ConfigError
 from kclient.kubeconfig import ClientConfig
+from kcontrol import aliases
 from kcontrol.config import ControlConfig
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.manager import UnknownController, choose, run
@@ -183,3 +185,18 @@ async def test_a_deployment_becomes_scheduled_pods_with_the_real_api_and_schedul
 
     await until(scheduled)
     assert (await admin.get(NODES, 'n1'))['spec']['podCIDR'] == '127.64.0.0/24'
+
+
+def test_controllers_may_have_the_names_of_kube_controller_manager():
+    def names(*asked):
+        config = ControlConfig(kubeconfig=Path('k'), identity='a', controllers=asked)
+        return {one.name for one in choose(config, CONTROLLERS)}
+
+    assert names('garbagecollector', 'deployment-controller', 'job-controller') == {
+        'gc',
+        'deployment',
+        'job',
+        'job-orphans',
+    }
+    assert names('*') - names('*', '-tokencleaner', '-node-ipam-controller') == {'token-cleaner', 'nodeipam'}
+    assert names(*aliases._EARLIER, *(f'{name}-controller' for name in aliases._CANONICAL)) < names('*')

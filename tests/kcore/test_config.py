@@ -74,3 +74,12 @@ def test_variables_take_lists_as_flags_do_and_as_json(monkeypatch, servers, peer
     monkeypatch.setenv('EXAMPLE_PEERS', peers)
     found = load('--id', '1')
     assert (found.servers, found.peers) == (('[::1]:1', 'b'), {1: 'x'})
+
+
+@pytest.mark.parametrize(('flag', 'value'), [('--fast=true', True), ('--fast=T', True), ('--fast=0', False)])
+def test_a_switch_takes_a_value_as_in_go(flag: str, value: bool) -> None:
+    assert load('--id=1', '--no-fast' if value else '--fast', flag).fast is value
+
+
+def test_a_repeated_list_keeps_all_its_items() -> None:
+    assert load('--id=1', '--servers=a,b', '--servers', '["c,d"]').servers == ('a', 'b', 'c,d')

@@ -238,6 +238,23 @@ def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: 
     assert kept == list(range(20 - len(kept), 20))
 
 
+def test_zero_backups_keep_every_audit_log(tmp_path: Path, env: Any) -> None:
+    log = AuditLog(EVERYTHING, tmp_path / 'audit.log', env, Rotation(1, 0))
+    for n in range(4):
+        log.write('ResponseComplete', {'n': n})
+    kept = {path.name: orjson.loads(path.read_bytes())['n'] for path in tmp_path.glob('audit.log*')}
+    assert kept == {'audit.log.4': 0, 'audit.log.3': 1, 'audit.log.2': 2, 'audit.log.1': 3}
+
+
+def test_a_dash_as_the_path_is_standard_output(tmp_path: Path, env: Any, capfd: Any, monkeypatch: Any) -> None:
+    monkeypatch.chdir(tmp_path)
+    log = AuditLog(EVERYTHING, Path('-'), env, Rotation(1, 1))
+    for n in range(2):
+        log.write('ResponseComplete', {'n': n})
+    log.close()
+    assert [orjson.loads(line)['n'] for line in capfd.readouterr().out.splitlines()] == [0, 1]
+
+
 def test_a_full_disk_tears_one_audit_line_and_the_next_line_is_whole(
     tmp_path: Path, env: Any, monkeypatch: Any
 ) -> None:

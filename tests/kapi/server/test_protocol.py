@@ -290,6 +290,14 @@ async def test_too_many_requests_get_429_with_retry_after(serve: Any) -> None:
         assert (await api.get('/readyz')).status == 200
 
 
+async def test_zero_requests_in_flight_means_no_limit(serve: Any) -> None:
+    async with serve(max_requests_inflight=0, max_mutating_requests_inflight=0) as world:
+        api = await world.user('admin', 'system:masters')
+        world.server.in_flight.counts['readOnly'] = 10_000
+        assert (await api.get(CM)).status == 200
+        assert (await (await world.user('ada')).get('/version')).status == 200
+
+
 async def test_a_request_that_takes_too_long_is_504(serve: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr('kapi.storage.cache.FUTURE_WAIT_S', 5)
     async with serve(request_timeout_s=0.05) as world:
