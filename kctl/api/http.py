@@ -161,7 +161,7 @@ class Http:
             content = {'Content-Type': JSON, 'Content-Length': str(len(data))} if data is not None else {}
         connection.putrequest(method, url, skip_accept_encoding=True)
         for name, value in (*self.headers, *{**content, **(headers or {})}.items()):
-            connection.putheader(name, value)
+            connection.putheader(name, value.encode(errors='surrogateescape'))
         connection.endheaders(data, encode_chunked=chunked)
         return connection.getresponse()
 
@@ -249,5 +249,6 @@ def _through(proxy: str, host: str, port: int) -> socket.socket:
 def _url(path: str, params: Mapping[str, Any] | None) -> str:
     given = {k: v for k, v in (params or {}).items() if v not in (None, '', False)}
     given = {k: 'true' if v is True else v for k, v in given.items()}
-    url = quote(path, safe="/:@!$&'()*+,;=~")
-    return f'{url}?{urlencode(given, doseq=True)}' if given else url
+    url = quote(path, safe="/:@!$&'()*+,;=~", errors='surrogateescape')
+    query = urlencode(given, doseq=True, errors='surrogateescape')
+    return f'{url}?{query}' if query else url

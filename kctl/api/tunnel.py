@@ -56,7 +56,8 @@ class Tunnel:
         server = urlsplit(url)
         assert server.hostname is not None, 'a kubeconfig names a host'
         port = server.port or (443 if server.scheme == 'https' else 80)
-        sent = [*headers, ('Host', server.netloc), ('Connection', 'Upgrade'), ('Upgrade', 'SPDY/3.1')]
+        sent = [(name, value.encode().decode('latin-1')) for name, value in headers]  # `dial` writes Latin-1
+        sent += [('Host', server.netloc), ('Connection', 'Upgrade'), ('Upgrade', 'SPDY/3.1')]
         sent += [('X-Stream-Protocol-Version', PROTOCOL), ('Content-Length', '0')]
         try:
             address = Address(server.hostname, port, config.ssl_context())

@@ -163,6 +163,9 @@ class Session:
     def acting_as(self) -> tuple[tuple[str, str], ...]:
         if self.flags.as_group and not self.flags.as_user:
             raise CliError('--as-group needs --as')
+        for name in (self.flags.as_user or '', *self.flags.as_group):
+            if not name.isprintable():
+                raise CliError(f'{name!a} cannot be the name of a user or a group')
         asked = [('Impersonate-User', self.flags.as_user)] if self.flags.as_user else []
         asked += [('Impersonate-Group', group) for group in self.flags.as_group]
         return tuple(asked) or self.config.acting_as

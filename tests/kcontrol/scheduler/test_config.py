@@ -86,7 +86,7 @@ def test_an_ignored_group_covers_only_extended_resources(configured, node, pod):
     [
         ('profile: []', 'profile: unknown or not supported'),
         ('profiles: [x]', 'profiles[0]: must be a mapping'),
-        ('profiles: [', 'line 4'),
+        ('profiles: [', '4:1: did not find'),
         ('profiles: [{}, {}]', 'schedulerName "default-scheduler" appears 2 times'),
         ('extenders: [{}]', 'extenders are not supported'),
         ('percentageOfNodesToScore: 101', 'less than or equal to 100'),
@@ -119,7 +119,7 @@ def test_an_ignored_group_covers_only_extended_resources(configured, node, pod):
 )
 def test_a_mistake_in_the_configuration_is_named_in_one_line(tmp_path, text, message):
     (path := tmp_path / 'scheduler.yaml').write_text(f'{HEAD}{text}\n')
-    with pytest.raises(BadSetting, match=f'^--scheduler-config {path}: .*{re.escape(message)}.*$'):
+    with pytest.raises(BadSetting, match=f'^--scheduler-config {path}:.*{re.escape(message)}.*$'):
         read_policy(path, Env.real())
 
 

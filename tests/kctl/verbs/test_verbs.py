@@ -26,8 +26,8 @@ data: {key: "%s"}
         ('kind: Pod', 'STDIN: an object without apiVersion'),
         ('apiVersion: v1\nkind: Pod\nmetadata: 7', 'STDIN: metadata: a mapping is expected, not int'),
         ('apiVersion: v1\nkind: ConfigMap', 'STDIN: metadata.name may not be empty'),
-        ('"\\xff', 'STDIN:1:6: found unexpected end of stream'),
-        ('a: &x [*x]\nb: *y', 'STDIN:2:4: found undefined alias'),
+        ('"\\xff', 'STDIN:2:1: found unexpected end of stream'),
+        ('a: &x [1]\nb: *y', "STDIN:2:4: unknown anchor 'y' referenced"),
     ],
 )
 def test_a_broken_manifest_is_reported_in_one_line_with_its_position(space, text, message):
@@ -88,3 +88,7 @@ def test_describe_node_counts_sidecars(space):
 """,
     )
     assert ['cpu', '120m'] in [line.split()[:2] for line in space('describe', 'node', 'counted').out.splitlines()]
+
+
+def test_a_user_to_impersonate_may_have_any_letters(kctl):
+    assert 'User "zoë-李" cannot list' in kctl('get', 'pods', '--as', 'zoë-李').err
