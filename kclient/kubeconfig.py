@@ -138,6 +138,8 @@ def _credentials(
 
 def _acting_as(user: Entry) -> tuple[tuple[str, str], ...]:
     given = user.body
+    if not isinstance(given.get('as-groups') or [], list):
+        raise ConfigError(f'{user.file}: users[].user.as-groups must be a list')
     extra = ((f'Impersonate-Extra-{k}', str(v)) for k, vs in (given.get('as-user-extra') or {}).items() for v in vs)
     headers = [
         ('Impersonate-User', str(given.get('as') or '')),

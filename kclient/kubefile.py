@@ -64,8 +64,13 @@ class KubeFiles:
         document = document or {}
         self.current_context = self.current_context or str(document.get('current-context') or '')
         for section, key in SECTIONS.items():
-            for entry in document.get(section) or ():
+            entries = document.get(section) or []
+            if not isinstance(entries, list):
+                raise ConfigError(f'{path}: is not a kubeconfig: {section} must be a list')
+            for entry in entries:
                 if isinstance(entry, dict):
+                    if not isinstance(entry.get(key) or {}, dict):
+                        raise ConfigError(f'{path}: is not a kubeconfig: {section}[].{key} must be a mapping')
                     name = str(entry.get('name') or '')
                     self._entries[section].setdefault(name, Entry(name, entry.get(key) or {}, path))
 

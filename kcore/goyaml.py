@@ -148,6 +148,23 @@ _Dumper.add_representer(str, _text_node)
 _Dumper.add_representer(float, _float_node)
 
 
+def _documents(reader: yamltree.Reader, text: bytes | str) -> Iterator[yamltree.Document]:
+    """The reader's documents. An error of syntax also names what an editor or a web page may have left there."""
+    try:
+        yield from reader.documents(text)
+    except yaml.scanner.ScannerError as e:
+        decoded = text.decode(errors='replace') if isinstance(text, bytes) else text
+        number = e.problem_mark.line if e.problem_mark else 0
+        line = ''.join(decoded.split('\n')[number : number + 1]).lstrip(' ')
+        if line.startswith('\t'):
+            e.problem = f'{e.problem}; indent with spaces'
+        elif line.startswith('```'):
+            e.problem = f'{e.problem}; remove the fence of Markdown'
+        elif ':\xa0' in decoded:
+            e.problem = f'{e.problem}; a colon is followed by a no-break space'
+        raise
+
+
 def load_all(text: bytes | str) -> Iterator[Any]:
     """The documents of a stream, JSON or YAML, as kubectl reads them: the last of repeated keys counts.
 
@@ -156,7 +173,7 @@ def load_all(text: bytes | str) -> Iterator[Any]:
     if (documents := _json(text, _JSON)) is not None:
         yield from documents
         return
-    for document in yamltree.Reader(value_of).documents(text):
+    for document in _documents(yamltree.Reader(value_of), text):
         yield document.value
 
 
@@ -175,7 +192,7 @@ def load_settings(text: bytes | str, *, as_text: bool = False) -> Any:
     if not as_text and len(documents := _json(text, _JSON_WITHOUT_REPETITIONS) or []) == 1:
         return documents[0]
     found = None
-    for document in yamltree.Reader(_text_of if as_text else value_of, merges_override=False).documents(text):
+    for document in _documents(yamltree.Reader(_text_of if as_text else value_of, merges_override=False), text):
         for key, first_line, event in document.repetitions:
             raise yamltree.Refused(f'key "{key[:100]}" is repeated; line {first_line} has it too', event)
         if document.value is None:

@@ -17,13 +17,19 @@ from unittest.mock import patch
 import click
 import pytest
 
+from kapi.audit.audit import Policy
 from kapi.config import ApiConfig
+from kcontrol.scheduler.config.file import read_policy
 from kcore import process
+from kcore.env import Env
+from kcore.tasks import BadSetting
+from kctl.api.http import Http
 from kctl.envtest import apiserver, etcd
 from kctl.envtest import flags as envtest
 from kctl.local import cluster, components, configfile, launch, network, processes
 from kctl.main import cli, main
 from kctl.testing import Cluster
+from knode.node.devices import declared
 from knode.node.linux import userns
 from kstore import __main__ as kstore
 from kstore.standalone import launch as standalone
@@ -136,13 +142,20 @@ def test_the_options_of_every_command_are_parsed_or_refused(trials):
 
 
 DEPLOYMENT = 'create deployment web --image=a --port=80'
+MANIFEST = {
+    'apiVersion': 'apps/v1',
+    'kind': 'Deployment',
+    'metadata': {'name': 'web', 'namespace': 'default', 'labels': {'a': 'b'}},
+    'spec': {'template': {'spec': {'containers': [{'name': 'a', 'image': 'b', 'ports': [{'containerPort': 81}]}]}}},
+}
 LINES = (
     'annotate deploy web a=b', 'api-resources', 'apply -f web.json', 'create configmap c --dry-run=server',
     'create secret generic s --dry-run=server', f'{DEPLOYMENT} --dry-run=client', 'delete deploy web --dry-run=server',
     'describe deploy', 'diff deploy/web', 'expose deploy web --dry-run=server', 'get deploy', 'history deploy/web',
     'label deploy web a=b', 'logs p', 'logs --search=a', 'patch deploy web -p={}', 'rollout history deploy/web',
     'rollout undo deploy/web', 'run q --image=a --dry-run=server', 'scale deploy web --replicas=1',
-    'top pod', 'version', 'wait deploy/none --for=condition=Available', 'why deploy/web',
+    'top pod', 'version', 'wait deploy/none --for=condition=Available', 'why deploy/web', 'port-forward p 1',
+    'exec p -- true', 'kind get nodes', 'kind export kubeconfig', 'cluster status', 'image list', 'volume list',
 )  # fmt: skip
 
 
@@ -151,12 +164,18 @@ def test_the_verbs_for_objects_take_or_refuse_their_flags_and_arguments(trials, 
     with Cluster(nodes=0, controllers=[]) as server:
         monkeypatch.setenv('KUBECONFIG', str(server.kubeconfig))
         assert main(DEPLOYMENT.split()) == main(['run', 'p', '--image=a']) == 0
-        Path('web.json').write_text('{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}}')
+        Path('web.json').write_text(json.dumps(MANIFEST))
         for line in LINES:
             command = known[max((name for name in known if f'{line} '.startswith(f'{name} ')), key=len)]
+            options = options_of(command)
             for _ in range(6 * SCALE):
-                more = trials.flags(options_of(command)) if trials.rng.randrange(5) else [trials.rng.choice(TEXTS)]
-                trials.run(main, [*line.split(), *more])
+                more = trials.flags(options) if options and trials.rng.randrange(5) else [trials.rng.choice(TEXTS)]
+                words, dashes, rest = line.partition(' -- ')
+                trials.run(main, [*words.split(), *more, *(dashes + rest).split()])
+        for _ in range(30 * SCALE):
+            content = damaged(MANIFEST, trials.rng)
+            Path('web.json').write_text(json.dumps(content))
+            trials.run(main, [trials.rng.choice(['apply', 'create']), '-f', 'web.json', '--dry-run=server'], content)
     trials.check()
 
 
@@ -208,6 +227,54 @@ def test_a_wrong_value_in_kinds_file_is_taken_or_refused(trials):
         content = damaged(KIND, trials.rng)
         Path('kind.yaml').write_text(json.dumps(content))
         trials.run(start, ['kind', 'create', 'cluster', '--config=kind.yaml'])
+    trials.check()
+
+
+KUBECONFIG = {
+    'current-context': 'a',
+    'contexts': [{'name': 'a', 'context': {'cluster': 'a', 'user': 'a', 'namespace': 'a'}}],
+    'clusters': [{'name': 'a', 'cluster': {'server': 'https://127.0.0.1:1', 'insecure-skip-tls-verify': True}}],
+    'users': [{'name': 'a', 'user': {'token': 'a', 'as': 'b', 'as-groups': ['c']}}],
+}
+
+
+def test_a_wrong_value_in_a_kubeconfig_is_taken_or_refused(trials, monkeypatch):
+    def connect(*_):
+        raise Started
+
+    monkeypatch.setattr(Http, '_connect', connect)
+    for _ in range(150 * SCALE):
+        content = damaged(KUBECONFIG, trials.rng)
+        Path('config').write_text(json.dumps(content))
+        trials.run(main, ['--kubeconfig=config', 'get', 'pods'], content)
+    trials.check()
+
+
+AUDIT = {'rules': [{'level': 'None', 'users': ['a'], 'resources': [{'group': '', 'resources': ['pods']}]}]}
+SCHEDULER = {
+    'apiVersion': 'kubescheduler.config.k8s.io/v1',
+    'kind': 'KubeSchedulerConfiguration',
+    'profiles': [{'schedulerName': 'a', 'plugins': {'score': {'enabled': [{'name': 'ImageLocality', 'weight': 2}]}}}],
+}
+DEVICES = [{'name': 'gpu', 'count': 1, 'attributes': {'a': 1}, 'capacity': {'memory': '1Gi'}, 'env': {'A': 'b'}}]
+
+
+@pytest.mark.parametrize(
+    ('document', 'read'),
+    [(AUDIT, Policy.load), (SCHEDULER, read_policy), (DEVICES, lambda file, env: declared.load([str(file)], env))],
+    ids=['audit', 'scheduler', 'devices'],
+)
+def test_a_wrong_value_in_the_file_of_a_component_is_taken_or_refused(trials, document, read):
+    def program(_: list[str]) -> int:
+        try:
+            read(Path('settings.yaml'), Env.real())
+        except BadSetting:
+            return 1
+        return 0
+
+    for content in (document, *(damaged(document, trials.rng) for _ in range(100 * SCALE))):
+        Path('settings.yaml').write_text(json.dumps(content))
+        trials.run(program, [], content)
     trials.check()
 
 

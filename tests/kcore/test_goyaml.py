@@ -115,3 +115,12 @@ def test_settings_may_override_what_they_merge_and_stand_between_separators():
     text = '---\n---\n{a: 1.10, <<: {a: 2, b: 2, c: on}, b: }\n---\n'
     assert goyaml.load_settings(text) == {'a': 1.1, 'b': None, 'c': True}
     assert goyaml.load_settings(text, as_text=True) == {'a': '1.10', 'b': None, 'c': 'on'}
+
+
+@pytest.mark.parametrize(
+    ('text', 'said'),
+    [('a:\n\tb: 1', 'indent with spaces'), ('a:\xa01\nb: 2', 'no-break space'), ('```yaml\na: 1\n```', 'Markdown')],
+)
+def test_an_error_names_what_an_editor_or_a_web_page_has_left_in_the_text(text, said):
+    assert said in refusal(goyaml.load, text.encode())
+    assert said in refusal(goyaml.load_settings, text)

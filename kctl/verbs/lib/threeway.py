@@ -58,7 +58,7 @@ class _Diff:
     def _objects(self, key: str, last: list[Any], wanted: list[Any], live: list[Any], schema: Node) -> Obj:
         """A list of objects that is merged by the value of one field."""
         by = schema.merge_key
-        if not all(isinstance(i, dict) and by in i for i in (*wanted, *live)):
+        if not all(isinstance(i, dict) and isinstance(i.get(by), str | int) for i in (*wanted, *live)):
             return {} if wanted == live else {key: wanted}
         known, before = {i[by]: i for i in live}, {i[by]: i for i in last if isinstance(i, dict) and by in i}
         names = [i[by] for i in wanted]

@@ -362,7 +362,9 @@ def test_a_yaml_error_has_its_file_line_and_column(kctl, tmp_path, monkeypatch, 
     assert kctl('cluster up').flags
     (tmp_path / 'bad').write_text('clusters:\n\t- name: a\n')
     monkeypatch.setenv('KUBECONFIG', 'bad')
-    assert re.fullmatch(r'\w+: \S*bad:2:1: found character that cannot start any token\.?\n', kctl(line).err)
+    assert re.fullmatch(
+        r'\w+: \S*bad:2:1: found character that cannot start any token; indent with spaces\.?\n', kctl(line).err
+    )
 
 
 PRIVATE = '--pod-network private'
