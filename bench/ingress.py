@@ -25,8 +25,9 @@ from pathlib import Path
 
 from bench.common import Figures, Settings, emit, now, percentile
 from bench.proxy import process, used_us
+from kcore.openfiles import raise_open_files
 from kcore.process import GC_THRESHOLDS
-from kingress.dial import descriptors, from_host
+from kingress.dial import from_host
 from kingress.proxy.pool import Pool
 from kingress.proxy.server import Server
 from kingress.routing import certificates
@@ -187,7 +188,7 @@ def run(settings: Settings) -> None:
     if not all(map(shutil.which, ('nginx', 'wrk', 'h2load'))):
         print('bench: ingress needs nginx, wrk and h2load', file=sys.stderr)
         return
-    descriptors()
+    raise_open_files()
     with contextlib.ExitStack() as stack:
         folder, seconds = Path(stack.enter_context(tempfile.TemporaryDirectory())), max(1, round(settings.seconds))
         (folder / 'pair.pem').write_bytes(b''.join(certificates.self_signed(HOST, [HOST])))

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from kcore import log
 from kcore.env import Env
+from kcore.openfiles import raise_open_files
 from kcore.priority import prefer_latency
 from kcore.tasks import until_signalled
 
@@ -34,6 +35,7 @@ Run = Callable[[C, Env, Ready], Awaitable[None]]
 def main(component: str, run: Run[C], config: C, *, ready: Ready = lambda: None) -> int:
     """Run a component on uvloop (where there is one) until it ends or is signalled. Returns the exit code."""
     keep_descriptors()
+    raise_open_files()
     log.setup(component, level=config.log_level)
     gc.set_threshold(*GC_THRESHOLDS)
     if config.latency_critical:

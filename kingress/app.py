@@ -11,11 +11,12 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
+from kcore.openfiles import raise_open_files
 from kcore.process import Ready
 from kcore.tasks import first
 from kingress.config import IngressConfig
 from kingress.controller import Controller
-from kingress.dial import Dialer, descriptors
+from kingress.dial import Dialer
 from kingress.proxy.server import CONNECTIONS_MAX
 
 GRACE_S = 2.5
@@ -25,7 +26,7 @@ SPARE_DESCRIPTORS = 256
 
 async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises ConfigError."""
-    connections_max = min(CONNECTIONS_MAX, (descriptors() - SPARE_DESCRIPTORS) // 2)
+    connections_max = min(CONNECTIONS_MAX, (raise_open_files() - SPARE_DESCRIPTORS) // 2)
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-ingress/{config.identity}') as client:
         with closing(Dialer(env, client.config.servers, config.private_ranges)) as dialer:
             await dialer.prepare()

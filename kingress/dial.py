@@ -17,12 +17,11 @@ from kcore.env.net import connected
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
 from knode.network.proxy.sockets import lowest_port, toward
-from knode.network.proxy.work import descriptors
 from knode.node.errors import NetworkError
 from knode.node.linux import userns
 from knode.node.machine import short_hash
 
-__all__ = ['Dialer', 'descriptors', 'from_host']
+__all__ = ['Dialer', 'from_host']
 log = structlog.get_logger('kingress.dial')
 
 

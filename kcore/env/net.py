@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
 
 from kcore.env import tlsserver
+from kcore.openfiles import Gauge, raise_open_files
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector
@@ -161,8 +162,15 @@ class RealNetwork:
     async def listen(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> RealServer:
+        raise_open_files()
+        gauge = Gauge(f'{host}:{port}')
+
+        def accept() -> asyncio.Protocol:
+            gauge.check()
+            return factory()
+
         loop = asyncio.get_running_loop()
-        server = await loop.create_server(factory, host, port, ssl=tls, reuse_address=True, backlog=BACKLOG)
+        server = await loop.create_server(accept, host, port, ssl=tls, reuse_address=True, backlog=BACKLOG)
         for sock in server.sockets:
             keep_alive(sock, host, backpressure=True)
         return RealServer(server)
@@ -181,6 +189,7 @@ class RealNetwork:
         return transport, protocol
 
     async def bind(self, host: str, port: int, *, shared: bool = False) -> Sequence[Acceptor]:
+        raise_open_files()
         loop = asyncio.get_running_loop()
         found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         acceptors = []

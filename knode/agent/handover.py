@@ -18,7 +18,6 @@ import structlog
 
 from kcore.tasks import BadSetting
 from knode.network.proxy.listeners import Listeners
-from knode.network.proxy.work import descriptors
 
 log = structlog.get_logger('knode.handover')
 
@@ -49,7 +48,6 @@ class Handover:
 
     def take(self) -> None:
         """Inherit from the running agent, if there is one. Blocks, so call it first. Raises BadSetting."""
-        descriptors()
         inherited: list[socket.socket] = []
         try:
             self._predecessor, path = self._endpoint()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import resource
 import socket
 from collections.abc import Callable
 from ipaddress import IPv4Address
@@ -12,6 +11,7 @@ from typing import Protocol
 from kcore.contracts.clusterset import MAPPED
 from kcore.contracts.private import on_machine
 from kcore.env import Clock
+from kcore.openfiles import raise_open_files
 from knode.network.netns.listening import has_listener
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
@@ -28,21 +28,6 @@ PORTS_MAX = 8_000
 """Frontends that one agent listens at, a descriptor each. Namespaces share them fairly."""
 CHUNK_BYTES = 256 * 1024
 """Most bytes that one direction of a connection reads at once, and holds back."""
-DESCRIPTORS_MAX = 65_536
-"""The agent raises its soft limit of descriptors to this, as far as its hard limit allows."""
-
-
-def descriptors() -> int:
-    """Raise this process's soft limit of descriptors, which is 1024 in login shells, and return the new limit.
-
-    Containers keep their limit, because the process that makes them started earlier.
-    """
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = DESCRIPTORS_MAX if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS_MAX)
-    if soft == resource.RLIM_INFINITY or soft >= wanted:
-        return DESCRIPTORS_MAX if soft == resource.RLIM_INFINITY else soft
-    resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-    return wanted
 
 
 def _is_bound(server: Address, kind: socket.SocketKind) -> bool:
@@ -65,7 +50,7 @@ class Work:
     ) -> None:  # fmt: skip
         """prefix: length of a node's podCIDR. networks: the pods' own networks."""
         # The pods' part of the agent must never be without descriptors: the proxy uses half of them at most.
-        room = descriptors()
+        room = raise_open_files()
         self.connections_max = min(CONNECTIONS_MAX, room // 8)
         self.flows_max = min(FLOWS_MAX, room // 16)
         self.ports_max = min(PORTS_MAX, room // 8)
