@@ -45,6 +45,8 @@ class Front:
         self._member, self._env, self.config = member, env, member.config
         most = self.config.max_request_bytes + GRPC_OVERHEAD_BYTES
         self.server = Server(self._serve_call, failures.status_of, errors.REQUEST_TOO_MANY_REQUESTS, most)
+        self.server.ping_interval_s = self.config.grpc_keepalive_interval_s
+        self.server.ping_timeout_s = self.config.grpc_keepalive_timeout_s
         self.connections: dict[_Http1 | _Http2, OnLost] = {}
         self._door: Door | None = None
         self._dispatcher: Dispatcher | None = None

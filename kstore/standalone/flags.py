@@ -89,6 +89,15 @@ class EtcdFlags(Config):
     )
     max_request_bytes: int = _own('max_request_bytes')
     max_concurrent_streams: int = _own('max_concurrent_streams')
+    grpc_keepalive_interval: Seconds = Field(
+        7200, ge=0, description='Silence before a gRPC client is pinged, such as 2h; 0: never.'
+    )
+    grpc_keepalive_timeout: Seconds = Field(
+        20, ge=0, description='Time for its answer, before it is disconnected, such as 20s; 0: no pings.'
+    )
+    grpc_keepalive_min_time: Seconds = Field(
+        5, ge=0, description='Clients may ping this often, such as 5s. Unlike etcd, this store allows faster pings too.'
+    )
     enable_grpc_gateway: bool = _own('gateway')
     cors: tuple[str, ...] = Field((), description='Origins of the web pages that may use the client URLs; * for all.')
     host_whitelist: tuple[str, ...] = Field((), description='Host names that requests without TLS may use.')
@@ -187,6 +196,7 @@ class EtcdFlags(Config):
             'watch_progress_s': self.watch_progress_notify_interval,
             'max_request_bytes': self.max_request_bytes,
             'max_concurrent_streams': self.max_concurrent_streams,
+            **self._keepalive(),
             'gateway': self.enable_grpc_gateway,
             'cors': list(self.cors),
             'host_whitelist': list(self.host_whitelist),
@@ -195,6 +205,15 @@ class EtcdFlags(Config):
             'certificate_users': self.client_cert_auth,
             'pprof': self.enable_pprof,
             **self._compaction(),
+        }
+
+    def _keepalive(self) -> dict[str, float]:
+        """As in etcd, either time at 0 turns pings off, and the interval is at least a second."""
+        if not (self.grpc_keepalive_interval and self.grpc_keepalive_timeout):
+            return {}
+        return {
+            'grpc_keepalive_interval_s': max(self.grpc_keepalive_interval, 1.0),
+            'grpc_keepalive_timeout_s': self.grpc_keepalive_timeout,
         }
 
     def _compaction(self) -> dict[str, int]:

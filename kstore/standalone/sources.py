@@ -28,7 +28,7 @@ UNSUPPORTED = frozenset({
     'client-crl-file', 'client-key-file', 'compact-hash-check-enabled', 'compact-hash-check-time',
     'compaction-batch-limit', 'compaction-sleep-interval', 'debug', 'discovery', 'discovery-fallback',
     'discovery-proxy', 'discovery-srv', 'discovery-srv-name', 'enable-v2v3', 'feature-gates',
-    'grpc-keepalive-interval', 'grpc-keepalive-min-time', 'grpc-keepalive-timeout', 'initial-election-tick-advance',
+    'initial-election-tick-advance',
     'listen-client-http-urls', 'log-format', 'log-package-levels', 'max-learners', 'max-snapshots', 'max-wals',
     'memory-mlock', 'peer-cert-allowed-cn', 'peer-cert-allowed-hostname', 'peer-client-cert-file',
     'peer-client-key-file', 'peer-crl-file', 'self-signed-cert-validity', 'snapshot-catchup-entries',
@@ -39,7 +39,13 @@ UNSUPPORTED = frozenset({
 SUPPORTED = {name.replace('_', '-'): field for name, field in EtcdFlags.model_fields.items()}
 _NATIVE = {name.replace('_', '-') for name in StoreConfig.model_fields}
 _SECTIONS = {'client-transport-security': '', 'peer-transport-security': 'peer-'}
-_DURATIONS = ('corrupt-check-time', 'watch-progress-notify-interval')
+_DURATIONS = (
+    'corrupt-check-time',
+    'grpc-keepalive-interval',
+    'grpc-keepalive-min-time',
+    'grpc-keepalive-timeout',
+    'watch-progress-notify-interval',
+)
 _BOOLEANS = {'1': 'true', 't': 'true', 'true': 'true', '0': 'false', 'f': 'false', 'false': 'false'}
 
 

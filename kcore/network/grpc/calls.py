@@ -69,6 +69,10 @@ class Server:
     received: Budget = field(default_factory=lambda: Budget(128 * MIB, 4 * MIB))
     """The bytes of requests that are still incomplete."""
     unsent: Budget = field(default_factory=lambda: Budget(64 * MIB, 4 * MIB))
+    ping_interval_s: float = 0.0
+    """The silence after which a client is pinged; 0 for never."""
+    ping_timeout_s: float = 20.0
+    """How long it then has to answer, before its connection is closed."""
     bytes_received: int = 0
     bytes_sent: int = 0
 

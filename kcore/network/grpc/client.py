@@ -17,6 +17,8 @@ WINDOW_BYTES = 4 << 20
 """Unread bytes of one call at which the server has to pause."""
 LIMITS = Limits(streams=10_000, window=WINDOW_BYTES, credits=1_000)
 """A server may send any number of small messages, so its credit is ample."""
+DRAIN_S = 30.0
+"""How long calls may go on after the server's GOAWAY. A stream that lasts longer is better off at another server."""
 Metadata = Sequence[Field]
 
 
@@ -112,7 +114,9 @@ class Channel(Connection):
         self._room = asyncio.Event()
         """Set when a caller may be able to continue."""
         self._highest = -1
+        self._drain: asyncio.TimerHandle | None = None
         self.failure = ''
+        """Why no further call can begin. After a GOAWAY, those that have begun may still be answered."""
 
     async def ready(self) -> None:
         """Wait for the server's settings. Raises OSError."""
@@ -122,6 +126,8 @@ class Channel(Connection):
     def close(self, reason: str) -> None:
         self.failure = self.failure or reason
         self._is_closed = True
+        if self._drain is not None:
+            self._drain.cancel()
         self.transport.abort()
         self._room.set()
         self._lose_streams()
@@ -142,6 +148,7 @@ class Channel(Connection):
     async def room(self) -> None:
         """Wait until the server has room for another call. Raises OSError."""
         while len(self.streams) >= self._streams_max:
+            self._check()
             self._room.clear()
             await self.ready()
 
@@ -192,8 +199,21 @@ class Channel(Connection):
     def _on_violation(self, violation: frames.Violation) -> None:
         self.close('the reply is not HTTP/2')
 
+    def _on_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        """At a GOAWAY, end only the calls that the server will not answer (RFC 9113, 6.8)."""
+        if kind == frames.GOAWAY:
+            self.failure = self.failure or 'the server is shutting down'
+            self._is_ending = True
+            self._room.set()
+            self._drain = self._drain or self._loop.call_later(DRAIN_S, self.close, self.failure)
+            last = int.from_bytes(payload[:4]) & frames.ID_MASK
+            for stream in [stream for stream in self.streams.values() if stream.number > last]:
+                stream.lose()
+        super()._on_control(kind, flags, number, payload)
+
     def _on_ending(self) -> None:
-        self.close('the server is shutting down')
+        if not self.streams and not self._is_closed:
+            self.close(self.failure)
 
     def _forget(self, stream: Stream) -> None:
         super()._forget(stream)

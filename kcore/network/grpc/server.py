@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import zlib
 from abc import abstractmethod
+
+import structlog
 
 from kcore.network.grpc.calls import Call, Client, Server, Share
 from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, GrpcError, prefixed, trailers_of
@@ -13,8 +16,13 @@ from kcore.network.http2.frames import StreamViolation
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import Limits, Stream
 
+log = structlog.get_logger('kcore.grpc')
+
 CREDITS = 10
 """The multiple of HTTP/2's usual credit. Go's clients may cancel thousands of calls at once."""
+_TIMER_S = 0.01
+"""Timers may fire this early."""
+_GZIP = 16 + zlib.MAX_WBITS
 _HEADERS = fields.encode([(b':status', b'200'), (b'content-type', CONTENT_TYPE)])
 _OK = fields.encode([(b'grpc-status', b'0')])
 
@@ -24,6 +32,35 @@ class GrpcConnection(ServerConnection):
         super().__init__(transport, Limits(streams_max, credits=CREDITS))
         self.client = Client(server, transport)
         self._share = Share(server.streams)
+        self._heard_at = self._loop.time()
+        self._keepalive: asyncio.TimerHandle | None = None
+        if server.ping_interval_s:
+            self._ping_when_silent()
+
+    def data_received(self, data: bytes) -> None:
+        self._heard_at = self._loop.time()
+        super().data_received(data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self._keepalive is not None:
+            self._keepalive.cancel()
+        super().connection_lost(exc)
+
+    def _ping_when_silent(self) -> None:
+        server = self.client.server
+        left_s = self._heard_at + server.ping_interval_s - self._loop.time()
+        if left_s > _TIMER_S:
+            self._keepalive = self._loop.call_later(left_s, self._ping_when_silent)
+        else:
+            self._output.add(frames.frame(frames.PING, 0, 0, bytes(8)))
+            self._keepalive = self._loop.call_later(server.ping_timeout_s, self._end_if_silent, self._heard_at)
+
+    def _end_if_silent(self, since: float) -> None:
+        if self._heard_at > since:
+            self._ping_when_silent()
+        else:
+            log.info('connection was closed', why='the client has not answered a ping')
+            self.transport.abort()
 
     def on_request(self, stream: Stream, head: Head) -> None:
         self._count_streams()
@@ -54,15 +91,30 @@ class GrpcCall(Call):
         buffer = self._buffer
         if len(buffer) < PREFIX.size or len(buffer) < (stop := PREFIX.size + self._next_size()):
             return None
+        is_compressed = buffer[0]
         message = bytes(buffer[PREFIX.size : stop])
         del buffer[:stop]
-        return message
+        return self._decompressed(message) if is_compressed else message
+
+    def _decompressed(self, message: bytes) -> bytes:
+        most = self._client.server.message_bytes_max
+        reader = zlib.decompressobj(_GZIP)
+        try:
+            plain = reader.decompress(message, most + 1)
+        except zlib.error as e:
+            raise GrpcError(Code.INTERNAL, f'grpc: failed to decompress the received message: {e}') from None
+        if len(plain) > most:
+            text = f'grpc: received message after decompression larger than max {most}'
+            raise GrpcError(Code.RESOURCE_EXHAUSTED, text)
+        if not reader.eof or reader.unused_data:
+            raise GrpcError(Code.INTERNAL, 'grpc: failed to decompress the received message: it is not one whole gzip')
+        return plain
 
     def _next_size(self) -> int:
         size: int
         is_compressed, size = PREFIX.unpack_from(self._buffer)
         self._client.server.check_size(size)
-        if is_compressed:
+        if is_compressed and self.metadata.get(b'grpc-encoding') != b'gzip':
             name = self.metadata.get(b'grpc-encoding', b'')[:100].decode(errors='replace')
             raise GrpcError(Code.UNIMPLEMENTED, f'grpc: Decompressor is not installed for grpc-encoding "{name}"')
         return size

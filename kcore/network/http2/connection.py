@@ -20,8 +20,6 @@ FRAMES_AT_ONCE = 128
 """Most frames handled in one event-loop iteration. Further ones wait for the next."""
 HELD_BYTES_MAX = 64 * 1024
 """Reading pauses beyond this many bytes of waiting input, or of output added to a full socket."""
-SMALL_BYTES = 64
-"""A smaller piece of a body costs credit, unless it is the last."""
 ABANDONED_MAX = 20_000
 BLOCKS_MAX, BLOCK_BYTES_MAX = 16, 1024
 """How many decoded blocks of headers a connection remembers, and up to which size."""
@@ -153,14 +151,14 @@ class Connection(asyncio.Protocol, ABC):
             self._on_headers(flags, number, frames.unpadded(flags, payload))
         elif kind == frames.DATA:
             self._on_data(flags, number, payload)
+        elif kind == frames.WINDOW_UPDATE:
+            self._on_window(number, int.from_bytes(payload) & ID_MASK)
         else:
             self._output.charge(1)
             self._on_control(kind, flags, number, payload)
 
     def _on_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
         match kind:
-            case frames.WINDOW_UPDATE:
-                self._on_window(number, int.from_bytes(payload) & ID_MASK)
             case frames.CONTINUATION:
                 self._on_block(flags, payload)
             case frames.RST_STREAM if stream := self._stream(number):
@@ -225,10 +223,15 @@ class Connection(asyncio.Protocol, ABC):
             stream.receive(data, len(payload))
             if flags & END_STREAM:
                 stream.receive_end()
-            elif len(data) < SMALL_BYTES:
+            elif not data:
                 self._output.charge(1)
 
     def _on_window(self, number: int, size: int) -> None:
+        """A reader with a backlog returns megabytes in a burst of small updates, at any rate (RFC 9113, 6.9)."""
+        if 0 < size <= self._output.unreturned:
+            self._output.unreturned -= size
+        else:
+            self._output.charge(1)
         if not number:
             self._output.window += size
             if not size or self._output.window > frames.WINDOW_MAX:

@@ -19,7 +19,7 @@ TLS would split a larger write."""
 DATA_BYTES_MAX = FLUSH_BYTES - frames.HEAD.size
 CREDIT_MAX, CREDIT_PER_S = 2_000, 500
 """The client's budget of frames that are neither a request nor its body.
-What the server sends earns more, for window updates and pings."""
+What the server sends earns more, for pings. Window updates that return what it has sent are free."""
 STREAMS_MAX = 100
 """Most open streams on a connection (kube-apiserver's figure). Clients open another connection for more."""
 Block = Sequence[Field] | bytes
@@ -64,6 +64,8 @@ class Output:
         """Bytes that were added since the socket is full."""
         self.credit = float(CREDIT_MAX * limits.credits)
         self._credited_at = self.loop.time()
+        self.unreturned = 0
+        """The bytes of windows, of the connection and of streams, that we have used and the peer may still return."""
         self._parts: list[bytes] = []
         self._size = 0
         self._table_size = fields.NO_TABLE
@@ -237,6 +239,7 @@ class Stream:
         output, size = self._output, len(chunk)
         self._window -= size
         output.window -= size
+        output.unreturned += 2 * size
         output.credit += size >> 9
         is_last = not self.unsent and self._trailers is not None
         output.add(frame(DATA, frames.END_STREAM if is_last and not self._trailers else 0, self.number, chunk))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import random
 
 import hpack
@@ -56,7 +57,7 @@ class App(asyncio.Protocol):
         call.when_writable(lambda: self.pour(call))
 
     def connection_made(self, transport) -> None:
-        Connection(transport, self.server, self.streams_max)
+        self.connection = Connection(transport, self.server, self.streams_max)
 
     async def connect(self) -> Channel:
         channel = Channel('server', secure=False)
@@ -110,6 +111,60 @@ async def test_messages_of_any_size_and_errors_of_any_text_come_back(app):
     with pytest.raises(Ended):
         await chat.read()
     assert app.held == (0, 0, 0)
+
+
+@simulated
+async def test_a_goaway_ends_only_the_calls_that_the_server_has_not_taken(app):
+    channel = await app.connect()
+    taken = channel.open(b'/chat')
+    taken.send(b'before')
+    assert await taken.read() == b'before'
+    app.connection.close()
+    with pytest.raises(ConnectionError, match='shutting down'):
+        await channel.unary(b'/echo', b'too late')
+    taken.send(b'after')
+    assert await taken.read() == b'after'
+    with pytest.raises(ConnectionError, match='shutting down'):
+        channel.open(b'/echo')
+    taken.cancel()
+    assert channel.transport.is_closing()
+
+
+@simulated
+async def test_a_stream_does_not_stay_for_ever_at_a_server_that_has_sent_a_goaway(app):
+    held = (await app.connect()).open(b'/chat')
+    held.send(b'')
+    await held.read()
+    app.connection.close()
+    with pytest.raises(ConnectionError, match='shutting down'):
+        await held.read()
+
+
+@simulated
+async def test_a_request_may_be_compressed_with_gzip(app):
+    channel = await app.connect()
+
+    def echo(packed: bytes):
+        call = channel.open(b'/echo', [(b'grpc-encoding', b'gzip')])
+        call._stream.end(PREFIX.pack(1, len(packed)) + packed)
+        return call.only()
+
+    assert await echo(gzip.compress(PIECE)) == PIECE
+    assert (await status(echo(gzip.compress(bytes(4 * MIB + 1)))))[0] == Code.RESOURCE_EXHAUSTED
+    for damaged_message in (gzip.compress(PIECE)[:-1], b'plain'):
+        assert (await status(echo(damaged_message)))[0] == Code.INTERNAL
+
+
+@simulated
+async def test_a_silent_client_is_pinged_and_dropped_when_it_does_not_answer(app):
+    app.server.ping_interval_s = 10.0
+    channel = await app.connect()
+    channel.open(b'/hold')
+    await asyncio.sleep(100)
+    assert not app.calls[0].is_closed
+    channel.data_received = lambda _: None
+    await asyncio.sleep(31)
+    assert app.calls[0].is_closed
 
 
 @simulated

@@ -170,6 +170,25 @@ async def test_a_malformed_request_ends_its_stream_only(header: Field) -> None:
     assert [r.stream.number for r in server.requests] == [3]
 
 
+async def test_a_reader_may_return_a_backlog_in_a_burst_of_small_updates(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Go's client buffers megabytes, and sends two updates for every 4 KiB that its program reads."""
+    monkeypatch.setattr('kcore.network.http2.streams.CREDIT_PER_S', 0)
+    server, backlog = Server(), 16 << 20
+    server.data_received(request(1) + b''.join(frame(frames.WINDOW_UPDATE, 0, n, backlog.to_bytes(4)) for n in (0, 1)))
+    server.requests[0].stream.begin(OK)
+    server.requests[0].stream.send(bytes(backlog))
+    updates = b''.join(frame(frames.WINDOW_UPDATE, 0, n, (4096).to_bytes(4)) for n in (0, 1))
+    server.data_received(updates * (backlog // 4096))
+    assert await server.endings() == []
+
+
+async def test_a_body_may_come_in_any_number_of_small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr('kcore.network.http2.streams.CREDIT_PER_S', 0)
+    server = Server()
+    server.data_received(request(1, flags=0) + frame(frames.DATA, 0, 1, b'x') * MANY)
+    assert (await server.endings(), len(server.requests[0].body)) == ([], MANY)
+
+
 MANY = CREDIT_MAX * 2
 BOMB = hpack.Encoder().encode([*GET, *[(b'a', b'x' * 4000)] * 1000])
 FLOODS = {
