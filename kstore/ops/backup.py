@@ -183,6 +183,12 @@ async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: boo
         return found
 
 
+def used_bytes(data_dir: Path) -> int:
+    """What the tables of a member that is not running count against its quota."""
+    with contextlib.closing(LmdbBackend(data_dir / 'state')) as backend:
+        return backend.used_bytes
+
+
 def _bump(fsm: StoreFsm, revisions: int) -> None:
     if revisions:
         fsm.store.revision += revisions

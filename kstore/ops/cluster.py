@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import math
 import sys
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
@@ -15,8 +16,10 @@ from pydantic import ValidationError
 from kcore.config import explain
 from kcore.env import Env
 from kstore.client import StoreClient
+from kstore.config import StoreConfig
 from kstore.datadir import IDENTITY
 from kstore.errors import Refused, StoreError
+from kstore.member.space import WARN_SHARE
 from kstore.ops import backup
 from kstore.ops.output import Output, UsageError, show
 from kstore.raft.errors import LogCorrupt
@@ -157,8 +160,23 @@ async def snapshot_restore(args: argparse.Namespace, out: Output) -> int:
         raise UsageError('snapshot restore wants --data-dir')
     else:
         data_dir, found = args.data_dir, await restore(args.data_dir, args.members or (1,))
-    out.object({'data_dir': str(data_dir), **found._asdict()})
+    used_bytes = backup.used_bytes(data_dir)
+    out.object({'data_dir': str(data_dir), **found._asdict(), 'used_bytes': used_bytes})
+    _warn_of_quota(used_bytes, found.size_bytes)
     return 0
+
+
+def _warn_of_quota(used_bytes: int, snapshot_bytes: int) -> None:
+    """Say which quota the restored state needs, if one that suited the snapshot may be too small."""
+    needed_mb = math.ceil(used_bytes / WARN_SHARE / (1 << 20))
+    default_mb = StoreConfig.model_fields['quota_mb'].default
+    if used_bytes > max(snapshot_bytes, 1 << 20) or needed_mb > default_mb:
+        print(
+            f'warning: the state uses {used_bytes} bytes here, and the snapshot has {snapshot_bytes}. Start with a '
+            f'quota of at least {needed_mb} MiB (--quota-backend-bytes {needed_mb << 20}, or --quota-mb {needed_mb}); '
+            f'the default is {default_mb} MiB',
+            file=sys.stderr,
+        )
 
 
 async def _restore_like_etcd(
