@@ -159,7 +159,7 @@ class Denied(StoreError):
 
 
 class ResultTooLarge(StoreError):
-    """The leader has served the request, but its result does not fit into a frame for the member that asked."""
+    """The request was served, and a write applied, but its result does not fit into a frame for whoever asked."""
 
     code = 22
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
 from kstore.client.calls import Calls
 from kstore.client.watchstream import WatchStream
 from kstore.command import Action
-from kstore.errors import LeaseExists
+from kstore.errors import LeaseExists, ResultTooLarge, StoreError
 from kstore.model import (
     CasReply,
     DeleteReply,
@@ -18,8 +18,11 @@ from kstore.model import (
     LeaseReply,
     PutFlag,
     RangeFlag,
+    RangeQuery,
     RangeReply,
     Relation,
+    SortOrder,
+    SortTarget,
     Target,
     TxnReply,
     WatchFlag,
@@ -74,7 +77,7 @@ class StoreClient(Calls):
                 total, shown = count, now
                 at = at or now  # the rest at the same revision
             found += [KeyValue(*kv) for kv in kvs]
-            if not cut or sort != (0, 0):
+            if not cut or sort[0] != SortTarget.KEY or sort[1] == SortOrder.DESCEND:
                 return RangeReply(shown, total, more, found)
             first = found[-1].key + b'\x00'
             left = limit - len(found) if limit else 0
@@ -129,12 +132,40 @@ class StoreClient(Calls):
         compare: `[key, end or None, Target, Relation, operand]`
         success, failure: `[Do.PUT, key, value, lease, flags]`, `[Do.DELETE, key, end, flags]`,
                  `[Do.RANGE, *RangeQuery]`, `[Do.TXN, compare, success, failure]`
-        Raises:  BadRequest, TooLarge, LeaseNotFound, KeyNotFound, Compacted, FutureRevision.
+        Raises:  BadRequest, TooLarge, LeaseNotFound, KeyNotFound, Compacted, FutureRevision. ResultTooLarge if it was
+                 applied, but one of its reads was too long for one answer and could not be completed.
         """
         raw = await self._write(
             Action.TXN, [list(c) for c in compare], [list(o) for o in success], [list(o) for o in failure]
         )
+        await self._complete(list(_steps(success, failure, raw)), raw[0])
         return _txn_reply(success, failure, raw)
+
+    async def _complete(self, steps: list[tuple[Sequence[Any], list[Any]]], revision: int) -> None:
+        """Read again, at the revision that they saw, the ranges of a transaction whose results were cut."""
+        writes = [at for at, (op, raw) in enumerate(steps) if op[0] == Do.PUT or (op[0] == Do.DELETE and raw[1])]
+        for at, (op, raw) in enumerate(steps):
+            if op[0] != Do.RANGE or not raw[4]:
+                continue
+            applied = f'the transaction was applied at revision {revision}, but a range in it is too long'
+            query = RangeQuery(*op[1:])
+            if query.revision <= 0 and writes and writes[0] < at < writes[-1]:
+                raise ResultTooLarge(f'{applied}: read it before or after all writes')
+            try:
+                found = await self.range(
+                    query.key,
+                    query.end,
+                    limit=max(query.limit, 0),
+                    revision=query.revision if query.revision > 0 else raw[0],
+                    keys_only=bool(query.flags & RangeFlag.KEYS_ONLY),
+                    sort=(query.sort_target, query.sort_order),
+                    bounds=(query.min_mod, query.max_mod, query.min_create, query.max_create),
+                )
+            except StoreError as e:
+                raise ResultTooLarge(f'{applied}, and reading it again failed: {e}') from e
+            if found.more and len(found.kvs) != query.limit:
+                raise ResultTooLarge(f'{applied} to be sorted')
+            raw[2:4] = found.more, found.kvs
 
     async def compact(self, revision: int) -> int:
         """Forget what only reads below `revision` need; returns the store's revision.
@@ -234,6 +265,15 @@ class StoreClient(Calls):
         flags = prev_kv * WatchFlag.PREV_KV | progress * WatchFlag.PROGRESS
         flags |= (not puts) * WatchFlag.NO_PUT | (not deletes) * WatchFlag.NO_DELETE
         return WatchStream(self, start, end, revision, int(flags))
+
+
+def _steps(success: Sequence[Any], failure: Sequence[Any], raw: Any) -> Iterator[tuple[Sequence[Any], list[Any]]]:
+    """The puts, deletes and reads that a transaction has run, each with its result."""
+    for operation, result in zip(success if raw[1] else failure, raw[2], strict=True):
+        if operation[0] == Do.TXN:
+            yield from _steps(operation[2], operation[3], result)
+        else:
+            yield operation, result
 
 
 def _txn_reply(success: Sequence[Any], failure: Sequence[Any], raw: Any) -> TxnReply:

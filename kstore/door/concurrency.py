@@ -26,6 +26,7 @@ from kstore.door.lease import Leases
 from kstore.door.watchers import Watcher, Watchers
 from kstore.errors import LeaseNotFound, StoreError
 from kstore.model import Do, KeyValue, RangeQuery, Relation, SortOrder, SortTarget, Target, prefix_end
+from kstore.mvcc.steps import paced
 
 SESSION_TTL_S = 60
 """The time to live of the lease that is granted for a request without one."""
@@ -78,9 +79,10 @@ class Concurrency:
 
     async def leader(self, call: Call, request: pb.LeaderRequest) -> pb.LeaderResponse:
         await self._door.up_to_date()
-        if (first := self._first(self._door.caller(call), request.name)) is None:
+        first, revision = await self._first(self._door.caller(call), request.name)
+        if first is None:
             raise _failure('election: no leader')
-        return pb.LeaderResponse(header=self._door.header(), kv=translation.key_value(first))
+        return pb.LeaderResponse(header=self._door.header(revision), kv=translation.key_value(first))
 
     async def observe(self, call: Call, request: pb.LeaderRequest) -> None:
         """Send the present leader, each value that it proclaims, and then the same for its successor."""
@@ -88,7 +90,7 @@ class Concurrency:
         await self._door.up_to_date()
         while True:
             await call.drain()
-            first, revision = self._first(caller, request.name), self._member.store.revision
+            first, revision = await self._first(caller, request.name)
             if first is not None:
                 kv = translation.key_value(first)
             else:
@@ -130,12 +132,14 @@ class Concurrency:
         """Wait until all older keys are gone, and return whether `mine` is still there. Giving up deletes it."""
         caller = self._door.caller(call)
         try:
-            await self._door.up_to_date()
-            while before := self._first(caller, name, SortOrder.DESCEND, mine.create_revision - 1):
-                is_new = True  # a contender that was in the queue before gives up its place too
-                with self._tap(before.key, None, self._member.store.revision) as tap:
-                    await tap.next()
+            while True:
                 await self._door.up_to_date()
+                before, revision = await self._first(caller, name, SortOrder.DESCEND, mine.create_revision - 1)
+                if before is None:
+                    break
+                is_new = True  # a contender that was in the queue before gives up its place too
+                with self._tap(before.key, None, revision) as tap:
+                    await tap.next()
         except (asyncio.CancelledError, StoreError):
             if is_new:
                 leave: translation.Transaction
@@ -145,15 +149,15 @@ class Concurrency:
         place = self._member.store.place(mine.key)
         return place is not None and place.create == mine.create_revision
 
-    def _first(
+    async def _first(
         self, caller: Caller | None, name: bytes, order: int = SortOrder.ASCEND, created_max: int = 0
-    ) -> KeyValue | None:
-        """The oldest or the newest key of a queue, in the local state."""
+    ) -> tuple[KeyValue | None, int]:
+        """The oldest or the newest key of a queue in the local state, and the revision of that state."""
         prefix = name + b'/'
         query = RangeQuery(prefix, prefix_end(prefix), 1, 0, 0, SortTarget.CREATE, order, max_create=created_max)
         self._member.fsm.auth.check_read(caller, query.key, query.end)
-        kvs = self._member.store.range(query).kvs
-        return KeyValue(*msgpack.unpackb(kvs[0])) if kvs else None
+        found = await paced(self._member.store.reading(query))
+        return KeyValue(*msgpack.unpackb(found.kvs[0])) if found.kvs else None, found.revision
 
     @contextlib.contextmanager
     def _tap(self, key: bytes, end: bytes | None, after: int) -> Iterator[_Tap]:

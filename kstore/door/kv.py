@@ -13,11 +13,14 @@ from kcore.network.grpc.calls import Call
 from kstore.command import Action
 from kstore.door import translation
 from kstore.door.core import Door, Handler
+from kstore.door.deferred import Deferred, wide_reads
 from kstore.door.reader import Reader
 from kstore.door.results import Allowance, estimate
-from kstore.member.tickets import outcome
+from kstore.errors import ResultTooLarge, StoreError
+from kstore.member.tickets import Respond, answer_of, outcome
 from kstore.model import Do
 from kstore.mvcc import operations
+from kstore.mvcc.steps import paced
 from kstore.wire import pack
 
 SWEEP_POLL_S = 0.02
@@ -55,7 +58,33 @@ class KeyValues:
             operations.parse(*asked)  # a duplicate key is refused without a log entry
         guard = compares[0][0] if len(compares) == 1 and compares[0][1] is None else None
         size = estimate(self._store, (Do.TXN, *asked))
-        self._write(call, Action.TXN, asked, partial(_txn_response, asked), size, guard=guard)
+        if any(wide_reads(asked)):
+            self._door.serve(call, self._txn_with_ranges(call, asked, size, guard))
+        else:
+            self._write(call, Action.TXN, asked, partial(_txn_response, asked), size, guard=guard)
+
+    async def _txn_with_ranges(
+        self, call: Call, asked: translation.Transaction, size: int, guard: bytes | None
+    ) -> bytes:
+        """Replicate a transaction, and read its long ranges here: see `kstore.door.deferred`."""
+        door = self._door
+        deferred = Deferred(self._store, asked)
+        with self._store.holding(deferred.oldest):
+            if deferred.is_shortened:  # the state machine does not see which keys are read
+                await door.up_to_date()
+                door.member.fsm.auth.check_txn(door.caller(call), operations.parse(*asked))
+            propose = partial(self._propose, call, Action.TXN, deferred.command, size=size, guard=guard)
+            result = await answer_of(propose)
+            door.acknowledged = max(door.acknowledged, result[0])
+            if deferred.is_whole(result):
+                return door.header_field(result[0]) + _txn_response(asked, result)
+            try:
+                if self._store.revision < result[0]:
+                    await door.up_to_date()
+                async with self._reader.long_reads:
+                    return door.header_field(result[0]) + await paced(deferred.response(result))
+            except StoreError as e:  # its own status would tell the client that nothing was written
+                raise ResultTooLarge(f'the transaction was applied at revision {result[0]}, but not read: {e}') from e
 
     async def compact(self, call: Call, request: pb.CompactionRequest) -> pb.CompactionResponse:
         if request.revision < 0:
@@ -72,27 +101,35 @@ class KeyValues:
         *, guard: bytes | None = None,
     ) -> None:  # fmt: skip
         """`size` is an estimate of the result's."""
-        door, caller = self._door, self._door.caller(call)
+        door = self._door
 
         def reply(packed: bytes) -> None:
             result = outcome(packed)
             door.acknowledged = max(door.acknowledged, result[0])
             call.reply(door.header_field(result[0]) + encode(result))
 
+        self._propose(call, action, arguments, partial(call.run, reply), size=size, guard=guard)
+
+    def _propose(
+        self, call: Call, action: Action, arguments: Sequence[Any], respond: Respond, *, size: int, guard: bytes | None
+    ) -> None:
+        """Replicate a command once there is room for its result, unless the call has closed by then."""
+        proposer, caller = self._door.proposer, self._door.caller(call)
+
         def answered(packed: bytes) -> None:
-            call.run(reply, packed)
+            respond(packed)
             self._results.give_back(size)
 
         def start() -> None:
             if call.is_closed:
                 self._results.give_back(size)
             else:
-                door.proposer.propose(action, arguments, answered, caller, guard)
+                proposer.propose(action, arguments, answered, caller, guard)
 
         if size:
             self._results.take(size, lambda: len(pack(arguments)), start)
         else:
-            door.proposer.propose(action, arguments, partial(call.run, reply), caller, guard)
+            proposer.propose(action, arguments, respond, caller, guard)
 
 
 def _put_response(result: Sequence[Any]) -> bytes:

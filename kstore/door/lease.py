@@ -8,11 +8,13 @@ from functools import partial
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
-from kstore.command import Action
+from kstore.command import Action, Caller
 from kstore.door.core import Door, Handler
 from kstore.errors import LeaseExists
-from kstore.member.tickets import outcome
+from kstore.member.leasekeeper import WITHOUT_KEYS
+from kstore.member.tickets import answer_of, outcome
 from kstore.mvcc.lease import TTL_S_MAX
+from kstore.mvcc.steps import Steps, paced
 from kstore.wire import Op
 
 
@@ -46,21 +48,27 @@ class Leases:
         (revision,) = await self._door.write(call, Action.REVOKE, request.ID)
         return pb.LeaseRevokeResponse(header=self._door.acknowledge(revision))
 
-    def time_to_live(self, call: Call, request: pb.LeaseTimeToLiveRequest) -> None:
+    async def time_to_live(self, call: Call, request: pb.LeaseTimeToLiveRequest) -> pb.LeaseTimeToLiveResponse:
+        """The leader knows the time. The keys may be many, so they are listed here."""
         caller = self._door.caller(call)
         self._auth.check_known(caller)
+        ask = partial(self._member.router.submit, Op.LEASE_TTL, request.ID, guard=WITHOUT_KEYS)
+        _, ttl_s, remaining_s, _ = await answer_of(ask)
+        response = pb.LeaseTimeToLiveResponse(header=self._door.header(), ID=request.ID, TTL=-1)
+        if ttl_s > 0:
+            response.TTL = min(int(remaining_s), ttl_s - 1)  # rounded down
+            response.grantedTTL = ttl_s
+            if request.keys:
+                await self._door.up_to_date()
+                await call.drain()
+                await paced(self._add_keys(response, caller))
+        return response
 
-        def answer(result: bytes) -> None:
-            _, ttl_s, remaining_s, keys = outcome(result)
-            response = pb.LeaseTimeToLiveResponse(header=self._door.header(), ID=request.ID, TTL=-1)
-            if ttl_s > 0:
-                response.TTL, response.grantedTTL = min(int(remaining_s), ttl_s - 1), ttl_s  # rounded down
-                for key in keys if request.keys else ():
-                    self._auth.check_read(caller, key, None)
-                    response.keys.append(key)
-            call.reply(response.SerializeToString())
-
-        self._member.router.submit(Op.LEASE_TTL, request.ID, partial(call.run, answer))
+    def _add_keys(self, response: pb.LeaseTimeToLiveResponse, caller: Caller | None) -> Steps[None]:
+        for key in (yield from self._member.store.leased(response.ID)):
+            self._auth.check_read(caller, key, None)
+            response.keys.append(key)
+            yield 1
 
     async def leases(self, call: Call, request: pb.LeaseLeasesRequest) -> pb.LeaseLeasesResponse:
         """etcd sorts them by expiry. Only our leader knows that, so the time on record stands in for it."""

@@ -24,9 +24,11 @@ from kstore.etcdfile import rows
 from kstore.etcdfile.bolt import Writer
 from kstore.member.backups import BACKUPS_MAX
 from kstore.member.tickets import answer_of
-from kstore.model import NO_END, KeyValue, RangeQuery
+from kstore.model import NO_END, KeyValue
+from kstore.mvcc.records import Place
+from kstore.mvcc.steps import Steps, paced
+from kstore.mvcc.walk import Moment, Walk
 from kstore.state.transfer import Contents, read_out
-from kstore.wire import unpack
 
 CHUNK_BYTES = 32 * 1024
 """The part of a snapshot or a hash that is made in one iteration of the event loop."""
@@ -143,15 +145,15 @@ class Maintenance:
         await self._admit(call)
         store = self._member.store
         store.check_revision(request.revision)
-        with self._contents() as contents:
+        with self._contents() as contents, store.holding(store.compacted):
             revision, compacted = max(request.revision, 0) or contents.revision, contents.compacted
-            is_empty = not store.page(NO_END, revision, 1)  # etcd then counts all that the compaction has left
+            is_empty = await paced(self._is_empty(revision))  # etcd then counts all that the compaction has left
             crc, current_at, unpaused = crc32c(0, b'key'), compacted if is_empty else revision, 0
             for version in contents.versions:
                 if version.kv.mod_revision > revision:
                     break
                 row = b''.join(rows.version_row(version))
-                if version.kv.mod_revision > compacted or self._is_current(version.kv, current_at):
+                if version.kv.mod_revision > compacted or await paced(self._is_current(version.kv, current_at)):
                     crc = crc32c(crc, row)
                 if (unpaused := unpaused + len(row)) >= CHUNK_BYTES:
                     unpaused = 0
@@ -159,9 +161,16 @@ class Maintenance:
         header = self._door.header(contents.revision)
         return pb.HashKVResponse(header=header, hash=crc, compact_revision=compacted or -1)
 
-    def _is_current(self, kv: KeyValue, revision: int) -> bool:
-        found = self._member.store.range(RangeQuery(kv.key, revision=revision)).kvs
-        return bool(found) and KeyValue(*unpack(found[0])).mod_revision == kv.mod_revision
+    def _is_empty(self, revision: int) -> Steps[bool]:
+        walk = Walk(self._member.store, b'\0', NO_END, Moment(revision))
+        while not walk.is_done:
+            if (yield from walk.batch()):
+                return False
+        return True
+
+    def _is_current(self, kv: KeyValue, revision: int) -> Steps[bool]:
+        rows = yield from Walk(self._member.store, kv.key, None, Moment(revision)).batch()
+        return any(Place.of(place).mod == kv.mod_revision for _, place in rows)
 
 
 def _chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:

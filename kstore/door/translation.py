@@ -124,15 +124,19 @@ def fill_txn(response: pb.TxnResponse, asked: Sequence[Any], result: Sequence[An
     """`asked` is the Transaction. The header of an operation has only a revision, and that of a nested one nothing."""
     _, response.succeeded, results = result
     for op, done in zip(asked[1 if response.succeeded else 2], results, strict=True):
-        one = response.responses.add()
-        if op[0] == _PUT:
-            fill_put(one.response_put, done).header.revision = done[0]
-        elif op[0] == _DELETE:
-            fill_delete(one.response_delete_range, done).header.revision = done[0]
-        elif op[0] == _TXN:
-            fill_txn(one.response_txn, op[1:], done).header.SetInParent()
-        else:
-            found = one.response_range
-            found.header.revision, found.count, found.more = done[:3]
-            add_key_values(found.kvs, done[3])
+        fill_operation(response.responses.add(), op, done)
+    return response
+
+
+def fill_operation(response: pb.ResponseOp, op: Sequence[Any], done: Sequence[Any]) -> pb.ResponseOp:
+    if op[0] == _PUT:
+        fill_put(response.response_put, done).header.revision = done[0]
+    elif op[0] == _DELETE:
+        fill_delete(response.response_delete_range, done).header.revision = done[0]
+    elif op[0] == _TXN:
+        fill_txn(response.response_txn, op[1:], done).header.SetInParent()
+    else:
+        found = response.response_range
+        found.header.revision, found.count, found.more = done[:3]
+        add_key_values(found.kvs, done[3])
     return response

@@ -24,11 +24,9 @@ from kstore.door.core import Door
 from kstore.errors import Compacted, Corrupt
 from kstore.model import WatchFlag
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import FRAGMENT_BYTES, Encoding, Scope
+from kstore.mvcc.watch import FRAGMENT_BYTES, Backlog, Encoding, Scope
 
 _PREV_KV = int(WatchFlag.PREV_KV)
-_READ_COST = 20
-"""The cost of starting to read history, in revisions read."""
 STREAM_WEIGHT, WATCHER_WEIGHT = 1.5, 0.2
 """What a frame costs for each stream and for each of its watchers: see `kstore.mvcc.watch.Listener.weight`."""
 WEIGHT_AT_ONCE = 48
@@ -61,7 +59,7 @@ class Batch:
         return found
 
     def _parts(self) -> list[tuple[int, list[bytes]]]:
-        if self.size <= FRAGMENT_BYTES:
+        if self.size <= FRAGMENT_BYTES or _revision_of(self._events[0]) == _revision_of(self._events[-1]):
             return [(self._revision, self._events)]
         *first, last = _bundles(list(events) for _, events in groupby(self._events, _revision_of))
         return [*((_revision_of(events[-1]), events) for events in first), (self._revision, last)]
@@ -100,6 +98,10 @@ class _Protobuf(Encoding):
             event.prev_kv.CopyFrom(translation.key_value(msgpack.unpackb(previous)))
         return bytes(response.SerializeToString())
 
+    def past_event(self, store: Store, change: Change, flags: int) -> bytes:
+        """An event of the compacted revision has no previous value."""
+        return self.event(store, change, flags if change.revision > store.compacted else 0)
+
     def batch(self, feed: int, events: list[bytes], revision: int) -> Batch:
         return Batch(self._door, events, revision)
 
@@ -126,6 +128,7 @@ class Watcher:
         """Cleared whenever events are sent."""
         self.behind = 0
         """The first revision that must be read from history; 0 while the feed serves this watcher."""
+        self.backlog = Backlog()
         self.on_settled: Callable[[], None] = lambda: None
         """Called when the watcher has caught up, or when it was closed because its next revision is compacted."""
         self.compacted = 0
@@ -304,16 +307,20 @@ class Watchers:
         """Send one slice of history if the client reads, and return the cost. `slices` has those read just before."""
         place, cost = (watcher.scope, watcher.behind), 1
         if watcher.outlet.writable and watcher.behind <= self.hub.published:
-            if place not in slices:
+            found = slices.get(place)
+            if found is None:
+                before = self.hub.history_cost
                 try:
-                    slices[place] = self._read(*place)
+                    found = self._read(watcher)
                 except Compacted as e:
                     watcher.compacted = e.compact_revision
                     watcher.close()
                     watcher.on_settled()
                     return cost
-                cost += _READ_COST + slices[place][1] - watcher.behind
-            batch, last = slices[place]
+                cost += self.hub.history_cost - before
+                if not watcher.backlog.revision:
+                    slices[place] = found
+            batch, last = found
             watcher.behind = last + 1
             if batch is not None:
                 messages: list[bytes] = []
@@ -328,9 +335,7 @@ class Watchers:
             watcher.on_settled()
         return cost
 
-    def _read(self, scope: Scope, start: int) -> tuple[Batch | None, int]:
-        """A slice of history and its last revision. An event of the compacted revision has no previous value."""
-        store, encode = self._store, self._encoding.event
-        changes, last = self.hub.history(scope, start)
-        events = [encode(store, change, scope.flags if change.revision > store.compacted else 0) for change in changes]
+    def _read(self, watcher: Watcher) -> tuple[Batch | None, int]:
+        """The next slice of a watcher's history, and its last revision."""
+        events, last = self.hub.history(watcher.scope, watcher.behind, watcher.backlog)
         return Batch(self._door, events, last) if events else None, last

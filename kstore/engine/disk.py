@@ -44,7 +44,9 @@ MAP_BYTES_MIN = 1 << 30
 SLICE_RECORDS = 256
 """The fewest records that a flush puts per event-loop iteration, and the number that `scrub` reads in one."""
 SLICES = 16
-"""Maximum of iterations that a flush is spread over, so that it keeps up with heavy writes."""
+"""The iterations that a flush is spread over, so that it keeps up with heavy writes."""
+SLICE_RECORDS_MAX = 4_096
+"""The most records that a flush puts per iteration. That of a large deletion takes more iterations."""
 ROOM_BYTES = 1 << 20
 """The free space that a flush may need besides its own pages. With less, a failed write counts as a full disk."""
 READERS_MAX = 1024
@@ -198,7 +200,7 @@ class LmdbBackend:
         self._read = self._rows()
 
     async def _fill(self, txn: lmdb.Transaction, layer: Layer, digests: list[int]) -> tuple[int, ...]:
-        budget = slice_records = max(SLICE_RECORDS, -(-layer.records // SLICES))
+        budget = slice_records = min(max(SLICE_RECORDS, -(-layer.records // SLICES)), SLICE_RECORDS_MAX)
         for table in Table:
             keys, values, at = layer.keys[table], layer.values[table], 0
             while part := keys[at : at + budget]:  # sorted: neighbours share pages

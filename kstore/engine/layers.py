@@ -51,6 +51,8 @@ class Table(IntEnum):
 
 
 Records = Iterator[tuple[bytes, bytes]]
+Visits = Iterator[tuple[bytes, bytes | None]]
+"""Records, and among them None for those whose deletion is still in memory."""
 
 
 class View(Protocol):
@@ -125,13 +127,23 @@ class Layer:
         values[key] = value
         self.bytes += len(key) + (len(value) if value is not None else 0)
 
-    def between(self, table: int, start: bytes, end: bytes | None) -> list[bytes]:
+    def over(self, base: Visits, table: int, start: bytes, end: bytes | None) -> Visits:
+        """`base` with this layer's changes in a range on top of it. It does no work ahead of its reader."""
         keys = self.keys[table]
-        if not keys:
-            return keys
         low = bisect_left(keys, start)
         high = len(keys) if end is None else bisect_left(keys, end)
-        return keys[low:high]
+        return self._merge(base, table, low, high) if low < high else base
+
+    def _merge(self, base: Visits, table: int, at: int, high: int) -> Visits:
+        keys, values = self.keys[table], self.values[table]
+        for record in base:
+            while at < high and keys[at] <= record[0]:
+                yield keys[at], values[keys[at]]
+                at += 1
+            if record[0] not in values:
+                yield record
+        for rest in range(at, high):
+            yield keys[rest], values[keys[rest]]
 
     def copy(self) -> Layer:
         twin = Layer()
@@ -141,34 +153,19 @@ class Layer:
         return twin
 
 
-def merged(base: Records, layers: tuple[Layer, ...], table: int, start: bytes, end: bytes | None) -> Records:
-    """`base` with the changes of `layers` (oldest first) on top of it."""
-    changes: dict[bytes, bytes | None] = {}
+def _visit(
+    base: Backend | View, layers: tuple[Layer, ...], long: LongKeys, table: Table, span: tuple[bytes, bytes | None]
+) -> Visits:
+    """The records of `base` between a start and an end, with `layers` (oldest first) and the long keys on top."""
+    start, end = span
+    found: Visits = base.scan(table, start[:_START_BYTES], end)
     for layer in layers:
-        values = layer.values[table]
-        for key in layer.between(table, start, end):
-            changes[key] = values[key]
-    if not changes:
-        yield from base
-        return
-    pending = sorted(changes, reverse=True)
-    for key, value in base:
-        while pending and pending[-1] <= key:
-            changed = pending.pop()
-            new = changes[changed]
-            if new is not None:
-                yield changed, new
-        if key not in changes:
-            yield key, value
-    while pending:
-        changed = pending.pop()
-        new = changes[changed]
-        if new is not None:
-            yield changed, new
+        found = layer.over(found, table, start, end)
+    return heapq.merge(found, long.scan(table, start, end)) if long.values else found
 
 
-def _with_long(short: Records, long: LongKeys, table: Table, start: bytes, end: bytes | None) -> Records:
-    return heapq.merge(short, long.scan(table, start, end)) if long.values else short
+def _present(visits: Visits) -> Records:
+    return ((key, value) for key, value in visits if value is not None)
 
 
 class Engine:
@@ -223,8 +220,11 @@ class Engine:
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
         """Records with start <= key < end, ascending. Use it up before the next write or `await`."""
-        base = self.backend.scan(table, start[:_START_BYTES], end)
-        return _with_long(merged(base, (self._frozen, self._active), table, start, end), self._long, table, start, end)
+        return _present(self.visit(table, start, end))
+
+    def visit(self, table: Table, start: bytes, end: bytes | None) -> Visits:
+        """`scan` for a reader that bounds its work, and so has to count the deleted records that it passes."""
+        return _visit(self.backend, (self._frozen, self._active), self._long, table, (start, end))
 
     def view(self) -> EngineView:
         """A fixed state, unmoved by later writes and flushes."""
@@ -270,8 +270,7 @@ class EngineView:
         self._long = long
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
-        base = self._base.scan(table, start[:_START_BYTES], end)
-        return _with_long(merged(base, self._layers, table, start, end), self._long, table, start, end)
+        return _present(_visit(self._base, self._layers, self._long, table, (start, end)))
 
     def close(self) -> None:
         self._base.close()

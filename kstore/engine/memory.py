@@ -94,5 +94,5 @@ class MemoryView:
 def _scan(records: dict[bytes, bytes], keys: Sequence[bytes], start: bytes, end: bytes | None) -> Records:
     low = bisect_left(keys, start)
     high = len(keys) if end is None else bisect_left(keys, end)
-    for key in keys[low:high]:
-        yield key, records[key]
+    for at in range(low, high):
+        yield keys[at], records[keys[at]]

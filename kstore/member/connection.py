@@ -141,7 +141,7 @@ class Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._out: list[bytes] = []
         self._out_bytes = 0
-        self._deferred: deque[tuple[int, Callable[[], bytes]]] = deque()
+        self._deferred: deque[tuple[int, Callable[[], bytes | None]]] = deque()
         self._transport: asyncio.Transport | None = None
         self._receive: Callable[[bytes], None] = self._on_hello
         self._timer: asyncio.TimerHandle | None = None
@@ -235,15 +235,19 @@ class Connection(asyncio.Protocol):
     def answer(self, request: int, result: bytes) -> None:
         self.send(reply(request, result))
 
-    def answer_when_writable(self, request: int, result: Callable[[], bytes]) -> None:
-        """Answer with a result that may be large. It is computed only while the client keeps reading."""
+    def answer_when_writable(self, request: int, result: Callable[[], bytes | None]) -> None:
+        """Answer with a result that may be large. It is computed only while the client keeps reading.
+
+        If `result` returns None, it sees to the answer itself.
+        """
         self._deferred.append((request, result))
         self._answer_deferred()
 
     def _answer_deferred(self) -> None:
         while self._deferred and self.writable:
             request, result = self._deferred.popleft()
-            self.answer(request, result())
+            if (found := result()) is not None:
+                self.answer(request, found)
 
     def call_soon_pump(self) -> None:
         self._loop.call_soon(self._pump)

@@ -21,13 +21,13 @@ from typing import Any, NoReturn
 from kcore.env import Env
 from kcore.tasks import set_within
 from kstore.command import Action, Command
-from kstore.errors import StoreError
+from kstore.errors import StoreError, TooLarge
 from kstore.member.barrier import ReadBarrier
 from kstore.member.tickets import Ticket, Tickets
 from kstore.mvcc.lease import LeaseClock
 from kstore.replication.node import Node
 from kstore.state.fsm import StoreFsm
-from kstore.wire import Op, pack, success
+from kstore.wire import ITEMS_MAX, Op, pack, success
 
 LEASE_TICK_S = 0.1
 """The shortest interval between checks for expired leases. A lease ends at most this late, plus a commit."""
@@ -40,6 +40,10 @@ IDLE_S_MAX = 60.0
 """The longest sleep while no lease needs anything."""
 PROOF_S = 0.1
 """For how long a read round proves to renewals that this member leads. It doubles the rate of a single client."""
+EXPIRE_KEYS_MAX = 1_000
+"""The keys at which a log entry that ends leases takes no further lease."""
+WITHOUT_KEYS = b'without keys'
+"""The guard of a LEASE_TTL request that needs no keys. A leader of an earlier release ignores it and lists them."""
 
 
 class LeaseKeeper:
@@ -107,7 +111,7 @@ class LeaseKeeper:
                     self._proved_until = asked + PROOF_S
                 self._renew(ticket)
             else:
-                self._tickets.finish(ticket, success(pack(self.describe(ticket.body))))
+                self._describe(ticket)
 
         self._barrier.read(ready)
 
@@ -121,13 +125,24 @@ class LeaseKeeper:
             return False
         return (command := ticket.command) is not None and command.action == Action.REVOKE
 
-    def describe(self, lease_id: int) -> list[Any]:
-        """A lease as `[lease, ttl, remaining, keys]`; ttl is -1 for an unknown lease."""
+    def _describe(self, ticket: Ticket) -> None:
+        try:
+            found = self.describe(ticket.body, with_keys=ticket.guard != WITHOUT_KEYS)
+        except TooLarge as e:
+            self._tickets.fail(ticket, e)
+        else:
+            self._tickets.finish(ticket, success(pack(found)))
+
+    def describe(self, lease_id: int, *, with_keys: bool = True) -> list[Any]:
+        """A lease as `[lease, ttl, remaining, keys]`; ttl is -1 for an unknown lease. Raises TooLarge."""
         lease = self._fsm.store.leases.get(lease_id)
         if lease is None:
             return [lease_id, -1, 0.0, []]
+        keys = lease.keys if with_keys else set()
+        if len(keys) > ITEMS_MAX:
+            raise TooLarge(f'the lease has {len(keys)} keys, and an answer holds {ITEMS_MAX}')
         remaining = min(float(lease.ttl_s), self._leases.remaining(lease_id, self._clock.monotonic()))
-        return [lease_id, lease.ttl_s, round(remaining, 3), sorted(lease.keys)]
+        return [lease_id, lease.ttl_s, round(remaining, 3), sorted(keys)]
 
     def _renew(self, ticket: Ticket) -> None:
         lease_id = ticket.body
@@ -179,9 +194,18 @@ class LeaseKeeper:
     def _expire(self, error: StoreError | None) -> None:
         due = self._leases.expired(self._clock.monotonic()) if error is None and self._term else []
         if due:
-            self._propose(Action.EXPIRE, due)
+            self._propose(Action.EXPIRE, self._within_keys(due))
         else:
             self._proposed = False
+
+    def _within_keys(self, due: list[int]) -> list[int]:
+        """The first of these leases, until they have EXPIRE_KEYS_MAX keys."""
+        keys = 0
+        for count, lease in enumerate(map(self._fsm.store.leases.get, due), 1):
+            keys += len(lease.keys) if lease else 0
+            if keys >= EXPIRE_KEYS_MAX:
+                return due[:count]
+        return due
 
     def _checkpoint(self) -> None:
         due = self._leases.due_checkpoints(self._clock.monotonic())

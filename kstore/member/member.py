@@ -30,6 +30,7 @@ from kstore.member.connection import Connection, Guests, Outbox
 from kstore.member.leader import Leader, Service
 from kstore.member.leasekeeper import LeaseKeeper
 from kstore.member.levels import Levels
+from kstore.member.ranges import RangeReads
 from kstore.member.requests import Requests
 from kstore.member.router import Router
 from kstore.member.space import Space
@@ -63,6 +64,7 @@ class Member:
     def __init__(self, config: StoreConfig, env: Env, engine: Engine) -> None:
         self.config = config
         clock = self._clock = env.clock
+        self.started_at = clock.wall().timestamp()
         self.fsm = StoreFsm(engine)
         self.store = self.fsm.store
         self.hub = Hub(self.store, asyncio.get_running_loop().call_later)
@@ -88,7 +90,7 @@ class Member:
         pending = asyncio.Event()
         tickets = self.tickets = Tickets(clock, config.request_timeout_s, pending.set)
         barrier = self.barrier = ReadBarrier(node, clock, config.request_timeout_s, pending.set)
-        self.space = Space(config.quota_mb << 20)
+        self.space = Space(config.quota_mb << 20, engine.backend.used_bytes)
         self.leases = LeaseKeeper(self.fsm, node, tickets, barrier, env)
         hasher = Hasher(self.fsm, tickets)
         self.alarms = Alarms(config.id, self.fsm, tickets, barrier, own=self._own_alarms, router=lambda: self.router)
@@ -113,6 +115,7 @@ class Member:
             store=self.store, hub=self.hub, router=self.router, barrier=barrier, verifier=self.verifier,
             hasher=hasher, backups=self.backups, usage=self.usage, flusher=self.flusher, status=self.status,
             following=lambda: node.leader_id not in (0, config.id), access=self.access,
+            ranges=RangeReads(self.store, self.access),
         )  # fmt: skip
 
         self.outbox = Outbox()

@@ -13,11 +13,12 @@ from kstore.member.access import Access
 from kstore.member.backups import Backups
 from kstore.member.barrier import ReadBarrier
 from kstore.member.connection import Connection
+from kstore.member.ranges import RangeReads
 from kstore.member.router import Router
 from kstore.member.upkeep import Flusher
 from kstore.member.usage import DEPTH_MAX, Usage, Use
 from kstore.member.verify import Hasher, Verifier
-from kstore.model import RangeFlag, RangeQuery
+from kstore.model import RangeFlag
 from kstore.mvcc import operations
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import Hub, Scope
@@ -30,6 +31,7 @@ class Requests:
 
     store: Store
     access: Access
+    ranges: RangeReads
     hub: Hub
     router: Router
     barrier: ReadBarrier
@@ -76,7 +78,7 @@ class Requests:
 
         def ready(error: StoreError | None) -> None:
             if error is None:
-                connection.answer_when_writable(number, partial(self._read, connection, query))
+                connection.answer_when_writable(number, partial(self.ranges.read, connection, number, query))
             else:
                 connection.answer(number, failure(error))
 
@@ -84,13 +86,6 @@ class Requests:
             ready(None)
         else:
             self.barrier.read(ready)
-
-    def _read(self, connection: Connection, query: RangeQuery) -> bytes:
-        try:
-            self.access.check(connection)  # after the barrier, because this member may not have known of auth
-            return success(self.store.range(query).encode())
-        except StoreError as e:
-            return failure(e)
 
     def _lease_request(self, op: Op, connection: Connection, number: int, lease_id: Any) -> None:
         operations.check_lease(lease_id)

@@ -31,8 +31,8 @@ RETRY_S = 1.0
 class Space:
     """The space alarms of one member."""
 
-    def __init__(self, quota_bytes: int) -> None:
-        """A `quota_bytes` of 0 means no quota."""
+    def __init__(self, quota_bytes: int, used_bytes: int = 0) -> None:
+        """A `quota_bytes` of 0 means no quota. `used_bytes` is what the tables use at the start."""
         self.quota_bytes = quota_bytes
         self.used_bytes = 0
         self.over_quota = False
@@ -40,6 +40,12 @@ class Space:
         self.disk_full = False
         self.on_disk_full: Callable[[], None] = lambda: None
         """Called once each time that the disk becomes full."""
+        self.began_over = 0 < quota_bytes <= used_bytes
+        """Whether the state has been over the quota since the start. Its owner may want to raise the quota instead of
+        losing the history, so the quota causes no compaction."""
+        if self.began_over:
+            log.error('the state is larger than its quota: raise the quota, or delete keys and compact')
+            self.flushed(used_bytes)
 
     @property
     def full(self) -> bool:
@@ -62,6 +68,7 @@ class Space:
         over = share >= (CLEAR_SHARE if self.over_quota else 1.0)
         if over != self.over_quota:
             self.over_quota = over
+            self.began_over = self.began_over and over
             if over:
                 log.error('quota was reached, puts are refused', used_bytes=used_bytes, quota_bytes=self.quota_bytes)
             else:
@@ -85,7 +92,8 @@ class Space:
         if self.disk_full:
             raise NoSpace('the disk is full: no puts until there is room; deletes and compaction work')
         used, quota = self.used_bytes >> 20, self.quota_bytes >> 20
-        raise NoSpace(f'the state uses {used} MiB of its quota of {quota} MiB: delete keys; puts are refused meanwhile')
+        remedy = 'raise the quota, or delete keys and compact' if self.began_over else 'delete keys'
+        raise NoSpace(f'the state uses {used} MiB of its quota of {quota} MiB: {remedy}; puts are refused meanwhile')
 
 
 def grows(data: bytes) -> bool:

@@ -92,8 +92,11 @@ class Flusher:
             self._unflushed.clear()
             self._flush_now.clear()
             if self._fsm.store.sweeping:
-                self._fsm.store.sweep()
-                self._hurry()
+                if self._fsm.store.sweep():
+                    self._hurry()
+                    await asyncio.sleep(0)  # a slice that deletes nothing causes no flush to wait for
+                else:
+                    self._unflushed.set()  # a read may be holding it back
             await self._flush_once()
             if self._defrags:
                 await self._defrag_now()
@@ -142,7 +145,7 @@ async def compact_history(config: StoreConfig, store: Store, node: Node, space: 
                 target = samples.popleft()[1]
         if count:
             target = max(target, revision - count)
-        if space.over_quota:  # deletes free space only once the old revisions are compacted
+        if space.over_quota and not space.began_over:  # deletes free space only once the old revisions are compacted
             target = max(target, previous)
         previous = revision
         least = 1 if space.over_quota else min(config.compact_step, count or config.compact_step)

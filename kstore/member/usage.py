@@ -1,12 +1,10 @@
 """What fills the store: this member's live keys and their bytes, by prefix.
 
-Keys are counted on request, one slice at a time, so that other requests go on. A count that runs while keys change is
-true for each slice, not for one moment.
+Keys are counted on request, one slice at a time, so that other requests go on.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -15,13 +13,13 @@ import structlog
 from kcore.env import Clock
 from kcore.tasks import start_detached
 from kstore.errors import Overloaded, StoreError
+from kstore.model import prefix_end
 from kstore.mvcc import select
+from kstore.mvcc.steps import paced
 from kstore.mvcc.store import Store
 
 log = structlog.get_logger('kstore.usage')
 
-SLICE_KEYS = 256
-"""Keys counted per event-loop iteration."""
 DEPTH_MAX = 16
 PREFIXES_MAX = 1_000
 """Prefixes named in one answer, the biggest; the rest is summed up."""
@@ -60,29 +58,40 @@ def prefix_of(key: bytes, depth: int) -> bytes:
     return key[: at + 1] if at >= 0 else key
 
 
+class _Tally:
+    """Sums key-values that come by ascending key. It keeps only the prefixes that may be among the biggest."""
+
+    def __init__(self, depth: int) -> None:
+        self._depth = depth
+        self._uses: dict[bytes, Use] = {}
+        self._others = Use(REST, 0, 0)
+
+    def add(self, kv: bytes) -> bool:
+        key = select.key_of(kv)
+        prefix = prefix_of(key, self._depth)
+        _, keys, size = self._uses.get(prefix) or (prefix, 0, 0)
+        self._uses[prefix] = Use(prefix, keys + 1, size + len(kv))
+        if len(self._uses) > 2 * PREFIXES_MAX + DEPTH_MAX:
+            for use in self._ranking()[PREFIXES_MAX:]:
+                if not (use.prefix == prefix or (use.prefix.endswith(b'/') and key.startswith(use.prefix))):
+                    del self._uses[use.prefix]  # no later key counts under it
+                    self._others = Use(REST, self._others.keys + use.keys, self._others.bytes + use.bytes)
+        return True
+
+    def biggest(self) -> list[Use]:
+        others = [self._others] if self._others.keys else []
+        return _cut(self._ranking() + others, PREFIXES_MAX)
+
+    def _ranking(self) -> list[Use]:
+        return sorted(self._uses.values(), key=lambda use: (-use.bytes, use.prefix))
+
+
 async def count(store: Store, prefix: bytes, depth: int) -> list[Use]:
-    """Usage below `prefix`, the biggest first. Raises Stopped, Compacted."""
-    keys: dict[bytes, int] = {}
-    sizes: dict[bytes, int] = {}
-    start = prefix or b'\x00'
-    while True:
-        page = store.page(start, store.revision, SLICE_KEYS)
-        for kv in page:
-            key = select.key_of(kv)
-            if not key.startswith(prefix):
-                return _biggest(keys, sizes)
-            group = prefix_of(key, depth)
-            keys[group] = keys.get(group, 0) + 1
-            sizes[group] = sizes.get(group, 0) + len(kv)
-        if len(page) < SLICE_KEYS:
-            return _biggest(keys, sizes)
-        start = select.key_of(page[-1]) + b'\x00'
-        await asyncio.sleep(0)
-
-
-def _biggest(keys: dict[bytes, int], sizes: dict[bytes, int]) -> list[Use]:
-    found = sorted((Use(p, keys[p], sizes[p]) for p in keys), key=lambda use: (-use.bytes, use.prefix))
-    return _cut(found, PREFIXES_MAX)
+    """Usage below `prefix`, the biggest first. Raises Stopped."""
+    tally = _Tally(depth)
+    with store.walking(prefix or b'\0', prefix_end(prefix), store.revision) as walk:
+        await paced(walk.each(tally.add))
+    return tally.biggest()
 
 
 def _cut(found: list[Use], most: int) -> list[Use]:

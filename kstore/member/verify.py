@@ -19,7 +19,8 @@ from kcore.tasks import start_detached
 from kstore.errors import Corrupt, Overloaded, StoreError
 from kstore.member.router import Router
 from kstore.member.tickets import Respond, Ticket, Tickets
-from kstore.mvcc import select
+from kstore.model import NO_END
+from kstore.mvcc.steps import paced
 from kstore.mvcc.store import Store
 from kstore.replication.node import Node
 from kstore.state.auth import Auth
@@ -28,8 +29,6 @@ from kstore.wire import Op, failure, pack, split_result, success
 
 log = structlog.get_logger('kstore.verify')
 
-SLICE_KEYS = 256
-"""Keys hashed per event-loop iteration."""
 HASHES_MAX = 4
 """Hashes under way at one member; one more is refused."""
 SOON_S = 2.0
@@ -37,16 +36,17 @@ SOON_S = 2.0
 
 
 async def content_hash(store: Store, revision: int) -> int:
-    """CRC-32 of all packed key-values at `revision`. Raises Compacted, FutureRevision, also half-way."""
-    crc, start = 0, b'\x00'
-    while True:
-        page = store.page(start, revision, SLICE_KEYS)
-        for kv in page:
-            crc = zlib.crc32(kv, crc)
-        if len(page) < SLICE_KEYS:
-            return crc
-        start = select.key_of(page[-1]) + b'\x00'
-        await asyncio.sleep(0)
+    """CRC-32 of all packed key-values at `revision`. Raises Compacted, FutureRevision, Stopped."""
+    crc = 0
+
+    def add(kv: bytes) -> bool:
+        nonlocal crc
+        crc = zlib.crc32(kv, crc)
+        return True
+
+    with store.walking(b'\0', NO_END, revision) as walk:
+        await paced(walk.each(add))
+    return crc
 
 
 async def _dated_hash(store: Store, auth: Auth, revision: int) -> list[int]:

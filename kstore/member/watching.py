@@ -8,12 +8,12 @@ resumed.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from kstore.errors import BadRequest, Compacted, Overloaded, StoreError, to_wire
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Hub, Scope, encode_event, encode_frames, feed_head, history_head, progress_frame
+from kstore.mvcc.watch import Backlog, Hub, Scope, encode_frames, feed_head, history_head, progress_frame
 from kstore.wire import Stream, frame, pack
 
 WATCHES_MAX = 10_000
@@ -39,12 +39,13 @@ class Watch:
     scope: Scope
     position: int
     """Next revision to send, while catching up."""
+    backlog: Backlog = field(default_factory=Backlog)
 
 
 class Subscription:
     """A feed on this connection."""
 
-    __slots__ = ('_outlet', 'behind', 'feed', 'watches')
+    __slots__ = ('_outlet', 'backlog', 'behind', 'feed', 'watches')
     weight = 1.0
 
     def __init__(self, hub: Hub, scope: Scope, outlet: Outlet) -> None:
@@ -52,6 +53,7 @@ class Subscription:
         self.watches: set[int] = set()
         self.behind = 0
         """The first revision that was not sent to this subscription; 0 while it is up to date."""
+        self.backlog = Backlog()
         self.feed = hub.join(scope, self)
 
     def deliver(self, frames: bytes, first: int) -> None:
@@ -143,17 +145,22 @@ class Watches:
         self._schedule()
 
     def pump(self) -> None:
-        """Send one slice of history to each watch that is behind, until the buffer is full."""
+        """Send history to the watches that are behind, in turns, until a slice is read or the buffer is full."""
         self._pumping = False
         if not self._store.whole:
             return  # `restart` comes when the snapshot is in
+        enough = self._hub.history_cost + self._hub.history_records
         for subscription in [s for s in self._subscriptions.values() if s.behind]:
-            if not self._outlet.writable:
-                return
+            if not self._outlet.writable or self._hub.history_cost >= enough:
+                break
+            scope = subscription.feed.scope
+            self._subscriptions[scope] = self._subscriptions.pop(scope)  # its next turn comes last
             self._pump_subscription(subscription)
+        enough = self._hub.history_cost + self._hub.history_records
         for watch in list(self._catching_up.values()):
-            if not self._outlet.writable:
-                return
+            if not self._outlet.writable or self._hub.history_cost >= enough:
+                break
+            self._catching_up[watch.id] = self._catching_up.pop(watch.id)
             self._pump_watch(watch)
         if self._catching_up or any(s.behind for s in self._subscriptions.values()):
             self._schedule()
@@ -166,7 +173,7 @@ class Watches:
     def _pump_subscription(self, subscription: Subscription) -> None:
         feed = subscription.feed
         try:
-            last = self._send(feed_head(feed.id), feed.scope, subscription.behind)
+            last = self._send(feed_head(feed.id), feed.scope, subscription.behind, subscription.backlog)
         except Compacted as e:
             for watch_id in tuple(subscription.watches):
                 self.remove(watch_id)
@@ -183,7 +190,7 @@ class Watches:
             return  # the subscription first: both must reach the present in the same iteration
         try:
             if watch.position <= self._hub.published:
-                watch.position = self._send(history_head(watch.id), watch.scope, watch.position) + 1
+                watch.position = self._send(history_head(watch.id), watch.scope, watch.position, watch.backlog) + 1
         except Compacted as e:
             self.remove(watch.id)
             self._cancel(watch.id, e)
@@ -198,11 +205,10 @@ class Watches:
         note = [0, int(Stream.CAUGHT_UP), watch.id, subscription.feed.id, self._hub.published]
         self._outlet.send(frame(pack(note)))
 
-    def _send(self, head: bytes, scope: Scope, start: int) -> int:
+    def _send(self, head: bytes, scope: Scope, start: int, backlog: Backlog) -> int:
         """One slice of history; returns its last revision."""
-        changes, last = self._hub.history(scope, start)
-        if changes:
-            events = [encode_event(self._store, change, scope.flags) for change in changes]
+        events, last = self._hub.history(scope, start, backlog)
+        if events:
             self._outlet.send(encode_frames(head, events, last))
         return last
 

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import Any
-
 from kstore.errors import BadRequest
-from kstore.model import KeyValue, RangeQuery, SortOrder, SortTarget
+from kstore.model import RangeQuery, SortOrder, SortTarget
+from kstore.mvcc.records import Place
 from kstore.wire import pack, unpack
 
-_SORT: dict[int, Callable[[KeyValue], Any]] = {
-    SortTarget.KEY: lambda kv: kv.key,
-    SortTarget.VERSION: lambda kv: kv.version,
-    SortTarget.CREATE: lambda kv: kv.create_revision,
-    SortTarget.MOD: lambda kv: kv.mod_revision,
-    SortTarget.VALUE: lambda kv: kv.value,
+_FIELDS: dict[int, slice] = {
+    SortTarget.CREATE: slice(0, 8),
+    SortTarget.MOD: slice(8, 16),
+    SortTarget.VERSION: slice(20, 28),
 }
+"""Where a packed place has the numbers to sort by. They are big-endian, so their bytes sort as they do."""
+_TARGETS = frozenset(SortTarget)
 
 
 def key_of(kv: bytes) -> bytes:
@@ -35,42 +33,33 @@ def without_value(kv: bytes) -> bytes:
 
 
 def is_special(query: RangeQuery) -> bool:
-    """Whether `apply` has anything to do: a sort other than by ascending key, or a filter."""
+    """Whether the query has a filter, or a sort other than by ascending key."""
     return (
         query.sort_target != SortTarget.KEY
         or query.sort_order not in (SortOrder.NONE, SortOrder.ASCEND)
-        or bool(query.min_mod or query.max_mod or query.min_create or query.max_create)
+        or has_filter(query)
     )
 
 
+def has_filter(query: RangeQuery) -> bool:
+    return bool(query.min_mod or query.max_mod or query.min_create or query.max_create)
+
+
 def check_sort(query: RangeQuery) -> None:
-    if query.sort_target not in _SORT or not 0 <= query.sort_order <= SortOrder.DESCEND:
+    if query.sort_target not in _TARGETS or not 0 <= query.sort_order <= SortOrder.DESCEND:
         raise BadRequest('invalid sort option')
 
 
-def apply(query: RangeQuery, found: Iterable[tuple[bytes, bytes]]) -> tuple[int, list[bytes]]:
-    """Number of rows before the filters, and the references of those kept, sorted.
-
-    found:  a reference and a packed key-value for each row, by ascending key.
-    Raises: BadRequest for an unknown target or order.
-    """
-    target, order = query.sort_target, query.sort_order
-    check_sort(query)
-    total, rows = 0, []
-    for reference, packed in found:
-        total += 1
-        kv = KeyValue(*unpack(packed))
-        if _kept(query, kv):
-            rows.append((kv, reference))
-    measure = _SORT[target]
-    rows.sort(key=lambda row: measure(row[0]), reverse=order == SortOrder.DESCEND)
-    return total, [reference for _, reference in rows]
+def measure(target: int, key: bytes, place: bytes) -> bytes:
+    """What a row is sorted by, for any target but the value."""
+    return place[_FIELDS[target]] if target in _FIELDS else key
 
 
-def _kept(query: RangeQuery, kv: KeyValue) -> bool:
+def passes(query: RangeQuery, place: Place) -> bool:
+    """Whether a version passes the query's filters."""
     return (
-        (not query.min_mod or kv.mod_revision >= query.min_mod)
-        and (not query.max_mod or kv.mod_revision <= query.max_mod)
-        and (not query.min_create or kv.create_revision >= query.min_create)
-        and (not query.max_create or kv.create_revision <= query.max_create)
+        (not query.min_mod or place.mod >= query.min_mod)
+        and (not query.max_mod or place.mod <= query.max_mod)
+        and (not query.min_create or place.create >= query.min_create)
+        and (not query.max_create or place.create <= query.max_create)
     )

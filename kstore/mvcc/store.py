@@ -11,48 +11,29 @@ Semantics: etcd's, see api/etcdserverpb/rpc.proto and server/storage/mvcc there.
 
 from __future__ import annotations
 
-import heapq
+import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 from struct import Struct
-from typing import NamedTuple
 
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Compacted, FutureRevision, Stopped
-from kstore.model import NO_END, KeyValue, RangeFlag, RangeQuery
+from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
 from kstore.mvcc import select
 from kstore.mvcc.lease import Lease, LeaseBook
+from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, RangeResult, Reading, Room
+from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, Place
+from kstore.mvcc.steps import Steps, at_once
+from kstore.mvcc.walk import BATCH_ROWS, Moment, Walk
 from kstore.wire import pack, unpack
 
-RANGE_BYTES_MAX = 4 * 1024 * 1024
-"""Bytes of key-values in one answer; a longer one is cut there, and the client fetches on at the same revision."""
-RANGE_KEYS_MAX = 100_000
-"""The most key-values in one answer, fewer than a frame may have items (`wire.ITEMS_MAX`). A longer one is cut."""
-PAGES_REMEMBERED = 1_000
-"""For how many paged lists in progress the number of remaining keys is cached."""
-COMPACT_STEP_RECORDS = 512
-"""Log records looked at in one slice of a compaction."""
+COMPACT_STEP_RECORDS, COMPACT_STEP_BYTES = 512, 4 * 1024 * 1024
+"""Log records looked at in one slice of a compaction, and their bytes."""
 
-_PLACE = Struct('>QQIQq')
-_LOG_KEY = Struct('>QI')
 _U64 = Struct('>Q')
 _LEASE = Struct('>q')
-_COUNT_ONLY, _KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `&` on a flag takes a microsecond
 _KEYS, _DEAD, _LOG = Table.KEYS, Table.DEAD, Table.LOG  # for puts and gets: each look-up in the enum takes 0.1 µs
-_NOWHERE = bytes(12)
-_SHORT = [bytes([0x90 | n]) for n in range(16)]  # the heads of short arrays
-_HEAD = 13  # of a log record: the log key of the version before (12), then 1 for a put, 0 for a delete
-
-
-class Place(NamedTuple):
-    """The position of a key's newest version, with all its fields but the value."""
-
-    create: int
-    mod: int
-    sub: int
-    version: int
-    lease: int
 
 
 @dataclass(slots=True)
@@ -63,6 +44,8 @@ class Change:
     key: bytes
     record: bytes
     """Log record: `prev` reference, kind, key-value."""
+    sub: int
+    """Its position among the writes of its revision."""
 
     @property
     def is_put(self) -> bool:
@@ -71,33 +54,12 @@ class Change:
     @property
     def key_value(self) -> bytes:
         """The packed key-value. That of a deletion has only the key and the revision."""
-        return self.record[_HEAD:]
-
-
-class RangeResult(NamedTuple):
-    revision: int
-    total: int
-    more: bool
-    kvs: list[bytes]
-    """Packed key-values."""
-    cut: bool
-    """Whether RANGE_BYTES_MAX, rather than the query's limit, ended the list."""
-
-    def encode(self) -> bytes:
-        head = pack(self.revision) + pack(self.total) + pack(self.more)
-        return b'\x95' + head + pack_array(self.kvs) + pack(self.cut)
-
-
-def pack_array(items: list[bytes]) -> bytes:
-    """A msgpack array of packed items."""
-    n = len(items)
-    head = _SHORT[n] if n < 16 else b'\xdc' + n.to_bytes(2, 'big') if n < 65536 else b'\xdd' + n.to_bytes(4, 'big')
-    return head + b''.join(items)
+        return self.record[HEAD:]
 
 
 def version_of(log_key: bytes, record: bytes) -> tuple[int, KeyValue]:
     """The sub-revision and the key-value of a row of `Table.LOG`."""
-    return _LOG_KEY.unpack(log_key)[1], KeyValue(*unpack(record[_HEAD:]))
+    return LOG_KEY.unpack(log_key)[1], KeyValue(*unpack(record[HEAD:]))
 
 
 class Store:
@@ -106,6 +68,8 @@ class Store:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.leases = LeaseBook()
+        self._held: list[int] = []
+        """The revisions that reads under way need. See `holding`."""
         self.load()
 
     def load(self) -> None:
@@ -114,8 +78,12 @@ class Store:
         """The revision of the newest write; an empty store is at 1."""
         self.compacted = self._counter(b'compacted', 0)
         """Reads below this revision fail."""
-        self._rest: dict[tuple[bytes, bytes | None, int], int] = {}
-        """The number of remaining keys of paged lists, by the next page's key, end and revision. See `_remember`."""
+        self.remaining: dict[tuple[bytes, bytes | None, int], int] = {}
+        """The number of remaining keys of paged lists, by the next page's key, end and revision."""
+        self._retained = self.compacted
+        """No version is swept that a read at this revision or a later one needs."""
+        self._swept_sub = 0
+        """Where the sweep goes on within the revision `_swept`."""
         self._swept = self._counter(b'swept', 0)
         self._swept_for = self._swept
         self.leases = LeaseBook()
@@ -140,12 +108,12 @@ class Store:
 
     def place(self, key: bytes) -> Place | None:
         raw = self.engine.get(_KEYS, key)
-        return None if raw is None else Place._make(_PLACE.unpack(raw))
+        return None if raw is None else Place.of(raw)
 
     def current(self, key: bytes) -> bytes | None:
         """The packed newest version, None when the key does not exist."""
         raw = self.engine.get(_KEYS, key)
-        return None if raw is None else self._record(raw[8:20])[_HEAD:]
+        return None if raw is None else self.record(raw[8:20])[HEAD:]
 
     def check_whole(self) -> None:
         """Raise Stopped while a snapshot is being installed, which sends the client to another member."""
@@ -160,70 +128,64 @@ class Store:
         if 0 < revision < self.compacted:
             raise Compacted(f'revision {revision} has been compacted', self.compacted)
 
-    def range(self, query: RangeQuery, bytes_max: int = RANGE_BYTES_MAX, *, written: bool = False) -> RangeResult:
-        """Read a range of keys. Raises FutureRevision, Compacted; BadRequest for an unknown sort.
+    def check_retained(self, revision: int) -> None:
+        """Raise Stopped if a read at a held revision cannot go on, because a snapshot has replaced the tables."""
+        if not self.whole or revision < self._retained:
+            raise Stopped('this member is taking over a snapshot')
+
+    @contextlib.contextmanager
+    def holding(self, revision: int) -> Iterator[None]:
+        """Keep the versions of a revision in this member's tables, even if it is compacted meanwhile."""
+        self._held.append(revision)
+        try:
+            yield
+        finally:
+            self._held.remove(revision)
+
+    @contextlib.contextmanager
+    def walking(self, key: bytes, end: bytes | None, revision: int) -> Iterator[Walk]:
+        """A walk through a range at a revision, where 0 is the present. Raises what `check_revision` raises."""
+        self.check_revision(revision)
+        revision = revision or self.revision
+        with self.holding(revision):
+            yield Walk(self, key, end, Moment(revision))
+
+    def reading(self, query: RangeQuery, room: Room = FRAME) -> Steps[RangeResult]:
+        """Read a range of keys in steps. Raises what `check_revision` raises; BadRequest for an unknown sort."""
+        if self._is_one(query):
+            return self._one(query)
+        self.check_revision(query.revision)
+        select.check_sort(query)
+        revision = query.revision if query.revision > 0 else self.revision
+        with self.holding(revision):
+            return (yield from Reading(self, query, Moment(revision), room).result())
+
+    def range(self, query: RangeQuery, *, written: bool = False) -> RangeResult:
+        """`reading` without a pause.
 
         written: from within a transaction that has already written something, at the revision after the present one.
         """
-        self.check_revision(query.revision)
-        past = 0 < query.revision < self.revision + written
-        if query.end is None and not past and not select.is_special(query):
+        if self._is_one(query):
             return self._one(query)
-        found = self._past(query) if past else self._now(query)
-        if query.flags & _COUNT_ONLY and not select.is_special(query):
-            return RangeResult(self.revision, sum(1 for _ in found), False, [], False)
-        if not select.is_special(query):
-            return self._listed(query, found, bytes_max, 0 if written else query.revision or self.revision)
-        total, kept = select.apply(query, ((log_key, self._record(log_key)[_HEAD:]) for log_key in found))
-        if query.flags & _COUNT_ONLY:
-            return RangeResult(self.revision, total, False, [], False)
-        return self._listed(query, iter(kept), bytes_max, 0)._replace(total=total)
+        moment = Moment(query.revision if query.revision > 0 else self.revision + written)
+        self.check_revision(query.revision)
+        select.check_sort(query)
+        return at_once(Reading(self, query, moment, FRAME, writing=written).result())
 
-    def _listed(self, query: RangeQuery, found: Iterator[bytes], bytes_max: int, at: int) -> RangeResult:
-        """Build a range's result from `found`.
-
-        If `at` is not 0, it is their revision, for which the number of keys may be cached.
-        """
-        kvs: list[bytes] = []
-        size = 0
-        keys_only, limit = query.flags & _KEYS_ONLY, query.limit if query.limit > 0 else 1 << 62
-        kv = b''
-        for log_key in found:
-            if len(kvs) >= limit or size >= bytes_max or len(kvs) == RANGE_KEYS_MAX:
-                break
-            kv = self._record(log_key)[_HEAD:]
-            kvs.append(select.without_value(kv) if keys_only else kv)
-            size += len(kv)
-        else:
-            return RangeResult(self.revision, len(kvs), False, kvs, False)
-        rest = self._rest.get((query.key, query.end, at))
-        total = len(kvs) + 1 + sum(1 for _ in found) if rest is None else rest
-        if at and kv:
-            self._remember((select.key_of(kv) + b'\0', query.end, at), total - len(kvs))
-        return RangeResult(self.revision, total, True, kvs, len(kvs) < limit)
-
-    def _remember(self, page: tuple[bytes, bytes | None, int], rest: int) -> None:
-        """Remember how many keys remain after this page, so that a paged list counts them only once."""
-        self._rest[page] = rest
-        if len(self._rest) > PAGES_REMEMBERED:
-            del self._rest[next(iter(self._rest))]
+    @staticmethod
+    def _is_one(query: RangeQuery) -> bool:
+        """Whether the query is a plain read of one key's newest version."""
+        return query.end is None and query.revision <= 0 and not select.is_special(query)
 
     def _one(self, query: RangeQuery) -> RangeResult:
+        self.check_whole()
         kv = self.current(query.key)
         if kv is None:
             return RangeResult(self.revision, 0, False, [], False)
-        if query.flags & _COUNT_ONLY:
+        if query.flags & COUNT_ONLY:
             return RangeResult(self.revision, 1, False, [], False)
-        return RangeResult(
-            self.revision, 1, False, [select.without_value(kv) if query.flags & _KEYS_ONLY else kv], False
-        )
-
-    def page(self, start: bytes, revision: int, limit: int) -> list[bytes]:
-        """At most `limit` packed key-values from `start` on, at `revision`. Raises FutureRevision, Compacted."""
-        self.check_revision(revision)
-        query = RangeQuery(start, NO_END, revision=revision)
-        found = self._past(query) if revision < self.revision else self._now(query)
-        return [self._record(log_key)[_HEAD:] for log_key in islice(found, limit)]
+        listed = select.without_value(kv) if query.flags & KEYS_ONLY else kv
+        return RangeResult(self.revision, 1, False, [listed], False)
 
     def keys(self, key: bytes, end: bytes | None) -> list[bytes]:
         """Existing keys of a range, ascending."""
@@ -231,36 +193,22 @@ class Store:
             return [key] if self.engine.get(_KEYS, key) is not None else []
         return [k for k, _ in self.engine.scan(_KEYS, key, None if end == NO_END else end)]
 
-    def places(self, key: bytes, end: bytes | None) -> Iterator[tuple[bytes, Place]]:
-        for k, raw in self._raw_places(Table.KEYS, key, end):
-            yield k, Place._make(_PLACE.unpack(raw))
+    def leased(self, lease_id: int) -> Steps[list[bytes]]:
+        """The keys of a lease, ascending. Those that come or go meanwhile may be among them or not. Raises Stopped."""
+        prefix = start = _LEASE.pack(lease_id)
+        end = prefix_end(prefix)
+        keys: list[bytes] = []
+        while True:
+            self.check_whole()
+            rows = list(islice(self.engine.visit(Table.LEASED, start, None if end == NO_END else end), BATCH_ROWS))
+            keys += [name[len(prefix) :] for name, row in rows if row is not None]
+            if len(rows) < BATCH_ROWS:
+                return keys
+            start = rows[-1][0] + b'\0'
+            yield len(rows)
 
-    def _raw_places(self, table: Table, key: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-        if end is None:
-            raw = self.engine.get(table, key)
-            return iter(() if raw is None else ((key, raw),))
-        return self.engine.scan(table, key, None if end == NO_END else end)
-
-    def _now(self, query: RangeQuery) -> Iterator[bytes]:
-        """The log keys of the newest versions in a range."""
-        return (raw[8:20] for _, raw in self._raw_places(Table.KEYS, query.key, query.end))
-
-    def _past(self, query: RangeQuery) -> Iterator[bytes]:
-        """The log keys of a range's versions at an old revision."""
-        limit = _U64.pack(query.revision)
-        live = self._raw_places(Table.KEYS, query.key, query.end)
-        dead = self._raw_places(Table.DEAD, query.key, query.end)
-        for _, raw in heapq.merge(live, dead):
-            log_key = raw[8:20]
-            while log_key[:8] > limit:
-                record = self.engine.get(Table.LOG, log_key)
-                log_key = _NOWHERE if record is None else record[:12]
-            if log_key != _NOWHERE:
-                at = self.engine.get(Table.LOG, log_key)
-                if at is not None and at[12]:
-                    yield log_key
-
-    def _record(self, log_key: bytes) -> bytes:
+    def record(self, log_key: bytes) -> bytes:
+        """The log record of a version that a retained revision has."""
         record = self.engine.get(_LOG, log_key)
         assert record is not None, 'a live version is always in the log'
         return record
@@ -268,15 +216,19 @@ class Store:
     def previous(self, change: Change) -> bytes | None:
         """The packed version before the revision of `change`; None at creation and when it is compacted."""
         log_key = change.record[:12]
-        record = None if log_key == _NOWHERE else self.engine.get(Table.LOG, log_key)
+        record = None if log_key == NOWHERE else self.engine.get(Table.LOG, log_key)
         if record is not None and not change.record[12] and log_key[:8] == _U64.pack(change.revision):
             record = self.engine.get(Table.LOG, record[:12])  # one transaction put the key and then deleted it
-        return record[_HEAD:] if record is not None and record[12] else None
+        return record[HEAD:] if record is not None and record[12] else None
 
-    def history(self, start: int, end: int) -> Iterator[Change]:
-        """Changes with start <= revision < end, in order. Use it up before the next write or `await`."""
-        for log_key, record in self.engine.scan(Table.LOG, _LOG_KEY.pack(start, 0), _LOG_KEY.pack(end, 0)):
-            yield Change(int.from_bytes(log_key[:8], 'big'), select.key_of(record[_HEAD:]), record)
+    def history(self, start: int, end: int, sub: int = 0) -> Iterator[Change]:
+        """Changes with start <= revision < end, in order. Use it up before the next write or `await`.
+
+        `sub` is where to begin within the first revision.
+        """
+        for log_key, record in self.engine.scan(Table.LOG, LOG_KEY.pack(start, sub), LOG_KEY.pack(end, 0)):
+            revision, position = LOG_KEY.unpack(log_key)
+            yield Change(revision, select.key_of(record[HEAD:]), record, position)
 
     # -- writes --------------------------------------------------------------------------------------------------
 
@@ -296,23 +248,23 @@ class Store:
         """`raw` is the packed place of the key's newest version."""
         engine = self.engine
         if raw is None:
-            create, version, before = revision, 1, _NOWHERE
+            create, version, before = revision, 1, NOWHERE
             dead = engine.get(_DEAD, key)
             if dead is not None:
                 before = dead[8:20]
                 engine.delete(_DEAD, key)
         else:
-            create, _, _, version, old_lease = _PLACE.unpack(raw)
+            create, _, _, version, old_lease = PLACE.unpack(raw)
             version, before = version + 1, raw[8:20]
             if old_lease and old_lease != lease:
                 self._detach(key, old_lease)
         if lease and self.leases.attach(key, lease):
             engine.put(Table.LEASED, _LEASE.pack(lease) + key, b'')
         record = before + b'\x01' + pack((key, value, create, revision, version, lease))
-        place = _PLACE.pack(create, revision, sub, version, lease)
+        place = PLACE.pack(create, revision, sub, version, lease)
         engine.put(_KEYS, key, place)
         engine.put(_LOG, place[8:20], record)
-        return Change(revision, key, record)
+        return Change(revision, key, record, sub)
 
     def delete(self, key: bytes, revision: int, sub: int) -> Change | None:
         """Write a tombstone at `revision`; None when there is no such key."""
@@ -320,15 +272,15 @@ class Store:
         raw = engine.get(_KEYS, key)
         if raw is None:
             return None
-        lease = _PLACE.unpack(raw)[4]
+        lease = PLACE.unpack(raw)[4]
         if lease:
             self._detach(key, lease)
         record = raw[8:20] + b'\x00' + pack((key, b'', 0, revision, 0, 0))
-        place = _PLACE.pack(0, revision, sub, 0, 0)
+        place = PLACE.pack(0, revision, sub, 0, 0)
         engine.delete(_KEYS, key)
         engine.put(_DEAD, key, place)
         engine.put(_LOG, place[8:20], record)
-        return Change(revision, key, record)
+        return Change(revision, key, record, sub)
 
     def _detach(self, key: bytes, lease: int) -> None:
         self.leases.detach(key, lease)
@@ -337,7 +289,7 @@ class Store:
     def adopt(self, kv: KeyValue, sub: int) -> None:
         """Write a version of another store, whose earlier ones may be compacted. Version 0 is a deletion."""
         change = self.put(kv.key, b'', kv.lease, kv.mod_revision, sub)
-        place = _PLACE.pack(kv.create_revision, kv.mod_revision, sub, kv.version, kv.lease)
+        place = PLACE.pack(kv.create_revision, kv.mod_revision, sub, kv.version, kv.lease)
         self.engine.put(_LOG, place[8:20], change.record[:12] + bytes([kv.version > 0]) + pack(kv))
         if kv.version:
             self.engine.put(_KEYS, kv.key, place)
@@ -371,25 +323,38 @@ class Store:
         return self._swept_for < self.compacted
 
     def sweep(self) -> int:
-        """Delete one slice of compacted versions from the tables, and return the number of records examined."""
-        target, seen, last = self.compacted, 0, -1
+        """Delete one slice of compacted versions from the tables, and return the number of records examined.
+
+        It does nothing while a read holds a compacted revision.
+        """
+        target = self.compacted
+        if any(revision < target for revision in self._held):
+            return 0
+        if self._swept == self._retained != target:
+            self._swept_sub = 0  # the deletions of that revision were spared so far
+        self._retained = target
+        seen = size = 0
         doomed: list[tuple[Table, bytes]] = []
-        for log_key, record in self.engine.scan(Table.LOG, _LOG_KEY.pack(self._swept, 0), _LOG_KEY.pack(target + 1, 0)):
-            revision = int.from_bytes(log_key[:8], 'big')
-            if seen >= COMPACT_STEP_RECORDS and revision != last:  # a revision is swept whole
+        start = LOG_KEY.pack(self._swept, self._swept_sub)
+        for log_key, record in self.engine.scan(Table.LOG, start, LOG_KEY.pack(target + 1, 0)):
+            revision, sub = LOG_KEY.unpack(log_key)
+            if seen >= COMPACT_STEP_RECORDS or size >= COMPACT_STEP_BYTES:
                 self._swept = revision
+                self._swept_sub = sub
                 break
-            seen, last = seen + 1, revision
-            if record[:12] != _NOWHERE:
+            seen += 1
+            size += len(record)
+            if record[:12] != NOWHERE:
                 doomed.append((Table.LOG, record[:12]))
             if not record[12] and revision < target:  # a watch may still start at `target` itself
                 doomed.append((Table.LOG, log_key))
-                key = select.key_of(record[_HEAD:])
+                key = select.key_of(record[HEAD:])
                 dead = self.engine.get(Table.DEAD, key)
                 if dead is not None and dead[8:20] == log_key:
                     doomed.append((Table.DEAD, key))
         else:
             self._swept = self._swept_for = target
+            self._swept_sub = 0
         for table, key in doomed:
             self.engine.delete(table, key)
         return seen

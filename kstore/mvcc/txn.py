@@ -18,7 +18,10 @@ from kstore.errors import KeyNotFound, LeaseNotFound
 from kstore.model import Do, RangeQuery, Relation, Target
 from kstore.mvcc import select
 from kstore.mvcc.operations import IGNORE_LEASE, IGNORE_VALUE, PREV_KV, Compare, Delete, Put, Txn, check_key, parse_put
-from kstore.mvcc.store import Change, Place, Store, pack_array
+from kstore.mvcc.records import Place, pack_array
+from kstore.mvcc.steps import Steps, at_once
+from kstore.mvcc.store import Change, Store
+from kstore.mvcc.walk import Moment, Walk, cost_of
 from kstore.wire import LEVEL, pack, unpack
 
 _NIL = b'\xc0'
@@ -40,7 +43,6 @@ _MEASURE: dict[int, Callable[[Place], int]] = {
     Target.VERSION: lambda p: p.version,
     Target.CREATE: lambda p: p.create,
     Target.MOD: lambda p: p.mod,
-    Target.VALUE: lambda p: 0,  # looked up in the log, see _holds
     Target.LEASE: lambda p: p.lease,
 }
 _RELATION: dict[int, Callable[[Any, Any], bool]] = {
@@ -52,23 +54,43 @@ _RELATION: dict[int, Callable[[Any, Any], bool]] = {
 
 
 def holds(store: Store, compare: Compare) -> bool:
-    """Whether every key of the compare's range satisfies it; a missing single key counts as all zeros, and never
-    satisfies a compare of its value. An empty range holds, except for the value."""
-    if compare.end is None:
-        place = store.place(compare.key)
-        if place is None and compare.target == _VALUE:
-            return False
-        return _holds(store, compare, compare.key, place or _ABSENT)
-    found = list(store.places(compare.key, compare.end))
-    if not found:
-        return compare.target != _VALUE and _holds(store, compare, compare.key, _ABSENT)
-    return all(_holds(store, compare, key, place) for key, place in found)
-
-
-def _holds(store: Store, compare: Compare, key: bytes, place: Place) -> bool:
+    """Whether every key of the compare's range satisfies it now."""
+    if compare.end is not None:
+        return at_once(holds_at(store, compare, store.revision))
+    place = store.place(compare.key)
+    if place is None:
+        return _holds_for_none(compare)
     if compare.target == _VALUE:
-        return _RELATION[compare.relation](value_of(store, key), compare.operand)
+        return _RELATION[compare.relation](value_of(store, compare.key), compare.operand)
+    return _holds_for(compare, place)
+
+
+def holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
+    """`holds` in steps, at a revision that the caller holds."""
+    walk = Walk(store, compare.key, compare.end, Moment(revision))
+    is_empty = True
+    while not walk.is_done:
+        for _, place in (yield from walk.batch()):
+            is_empty = False
+            if compare.target == _VALUE:
+                kv = walk.key_value(place)
+                yield cost_of(kv)
+                satisfies = _RELATION[compare.relation](unpack(kv)[1], compare.operand)
+            else:
+                yield 1
+                satisfies = _holds_for(compare, Place.of(place))
+            if not satisfies:
+                return False
+    return not is_empty or _holds_for_none(compare)
+
+
+def _holds_for(compare: Compare, place: Place) -> bool:
     return _RELATION[compare.relation](_MEASURE[compare.target](place), compare.operand)
+
+
+def _holds_for_none(compare: Compare) -> bool:
+    """A missing key, or an empty range, counts as all zeros, and never satisfies a compare of the value."""
+    return compare.target != _VALUE and _holds_for(compare, _ABSENT)
 
 
 def value_of(store: Store, key: bytes) -> bytes:

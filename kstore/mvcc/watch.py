@@ -24,20 +24,23 @@ from typing import Any, NamedTuple, Protocol
 
 from kstore.errors import Compacted
 from kstore.model import NO_END, WatchFlag
-from kstore.mvcc.store import Change, Store, pack_array
+from kstore.mvcc.records import pack_array
+from kstore.mvcc.store import Change, Store
 from kstore.wire import Stream, frame, pack
 
 FRAGMENT_BYTES = 1024 * 1024
 """The most bytes of events in one frame. A longer batch is split, with `more` set on all frames but the last."""
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
-"""Log records, and their bytes, read for one watch per event-loop iteration. A revision is never split."""
+"""Log records, and their bytes, read for one watch per event-loop iteration. A revision is sent only as a whole."""
 REST_PER_LISTENER_S = 0.000025
 """About what it takes to send one frame to a listener of weight 1."""
 REST_S_MIN, REST_S_MAX = 0.001, 0.03
 """The shortest and longest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
 PENDING_BYTES_MAX = 256 * 1024
 """A pausing feed sends early once its pending events have this size."""
+_SCAN_RECORDS = 20
+"""The cost of starting to read history, in records read."""
 _NIL = b'\xc0'
 _PREV_KV, _NO_PUT, _NO_DELETE = int(WatchFlag.PREV_KV), int(WatchFlag.NO_PUT), int(WatchFlag.NO_DELETE)
 
@@ -47,6 +50,10 @@ class Encoding:
 
     def event(self, store: Store, change: Change, flags: int) -> bytes:
         return encode_event(store, change, flags)
+
+    def past_event(self, store: Store, change: Change, flags: int) -> bytes:
+        """An event that is read from history."""
+        return self.event(store, change, flags)
 
     def batch(self, feed: int, events: list[bytes], revision: int) -> Any:
         """What the listeners of a feed get for its events up to `revision`."""
@@ -96,6 +103,16 @@ class Feed:
     """Newest revision sent to the listeners."""
 
 
+@dataclass(slots=True)
+class Backlog:
+    """What a watch has read so far of a revision that is longer than one slice of history."""
+
+    revision: int = 0
+    sub: int = 0
+    """Where reading goes on."""
+    events: list[bytes] = field(default_factory=list)
+
+
 def encode_event(store: Store, change: Change, flags: int) -> bytes:
     """Encode an event as `[type, key-value, previous or nil]`."""
     previous = (store.previous(change) if flags & _PREV_KV else None) or _NIL
@@ -140,6 +157,8 @@ class Hub:
         self.published = store.revision
         """Everything up to this revision has been given to the feeds."""
         self.history_records = HISTORY_RECORDS
+        self.history_cost = 0
+        """Grows by `history_records` with each full slice, so that callers can bound the work of an iteration."""
         self.rest_per_listener_s, self.rest_s_max = REST_PER_LISTENER_S, REST_S_MAX
         self.watches = 0
         """Open watches of all connections."""
@@ -263,23 +282,39 @@ class Hub:
                         listener.deliver(note, self.published + 1)
                 feed.progress = -1  # at rest: one notice per interval
 
-    def history(self, scope: Scope, start: int) -> tuple[list[Change], int]:
-        """Changes of `scope` from revision `start` on, a slice of the log; and the last revision looked at.
+    def history(self, scope: Scope, start: int, backlog: Backlog) -> tuple[list[bytes], int]:
+        """Read one slice of the log from `start` on. Returns the events of whole revisions, and the last of those.
 
+        If the slice ends within `start`, that is the revision before it, and the next call goes on from `backlog`.
         Raises Compacted when `start` is too old.
         """
         store = self._store
         if start < store.compacted:
             raise Compacted(f'revision {start} has been compacted', store.compacted)
-        found: list[Change] = []
-        seen, size, last = 0, 0, start - 1
-        for change in store.history(start, store.revision + 1):
-            if (seen >= self.history_records or size >= HISTORY_BYTES) and change.revision != last:
-                return found, last
-            seen, size, last = seen + 1, size + len(change.record), change.revision
+        events, sub = (backlog.events, backlog.sub) if backlog.revision == start else ([], 0)
+        backlog.revision = 0
+        backlog.events = []
+        size = whole = 0
+        revision = start
+        self.history_cost += _SCAN_RECORDS
+        for seen, change in enumerate(store.history(start, store.revision + 1, sub)):
+            if change.revision != revision:
+                if sub:  # a long revision is sent by itself
+                    return events, revision
+                revision = change.revision
+                whole = len(events)
+            if seen >= self.history_records or size >= HISTORY_BYTES:
+                self.history_cost += self.history_records - seen
+                if revision == start:
+                    backlog.revision = start
+                    backlog.sub = change.sub
+                    backlog.events = events
+                return events[:whole], revision - 1
+            size += len(change.record)
+            self.history_cost += 1
             if scope.covers(change.key) and scope.wants(change):
-                found.append(change)
-        return found, store.revision
+                events.append(scope.encoding.past_event(store, change, scope.flags))
+        return events, store.revision
 
     def _rebuild(self) -> None:
         self._stale = False

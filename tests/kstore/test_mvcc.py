@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-from functools import partial
 from typing import Any
 
 import pytest
@@ -16,9 +15,10 @@ from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, TooLarge
 from kstore.model import NO_END, KeyValue, PutFlag, RangeFlag, RangeQuery, Relation, SortOrder, SortTarget, Target
 from kstore.mvcc import operations, txn
-from kstore.mvcc import store as store_module
+from kstore.mvcc.reading import RANGE_KEYS_MAX, Room
+from kstore.mvcc.steps import at_once
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import Hub, Scope
+from kstore.mvcc.watch import Backlog, Hub, Scope
 from kstore.wire import ITEMS_MAX, unpack
 
 KEYS = [b'a', b'b', b'ba', b'c', b'd']
@@ -207,19 +207,21 @@ def test_pages_of_one_revision_report_the_remaining_keys_and_read_only_their_own
         put(store, b'k%02d' % n, b'x')
     at, first, looked = store.revision, b'k', 0
 
-    def counted(query: RangeQuery, inner: Any) -> Any:
-        nonlocal looked
-        for log_key in inner(query):
-            looked += 1
-            yield log_key
+    visit = store.engine.visit
 
-    for name in ('_now', '_past'):
-        monkeypatch.setattr(store, name, partial(counted, inner=getattr(store, name)))
+    def counted(*span: Any) -> Any:
+        nonlocal looked
+        for row in visit(*span):
+            looked += 1
+            yield row
+
+    monkeypatch.setattr(store.engine, 'visit', counted)
+    monkeypatch.setattr('kstore.mvcc.walk.BATCH_ROWS', 9)
     seen: list[bytes] = []
     while True:
         looked = 0
         page = read(store, first, b'l', limit=8, revision=at if seen else 0)
-        assert looked <= 9 or not seen
+        assert looked <= 10 or not seen, 'the page, the next key, and one of the deleted keys'
         assert page.total == 50 - len(seen)
         seen += [KeyValue(*unpack(kv)).key for kv in page.kvs]
         if not page.more:
@@ -249,19 +251,18 @@ def test_a_page_within_a_transaction_counts_what_the_transaction_wrote(store: St
     ) == (2, 1)
 
 
-def test_a_range_answer_has_fewer_keys_than_the_item_limit_of_a_frame(store: Store, monkeypatch: Any):
-    assert store_module.RANGE_KEYS_MAX < ITEMS_MAX
-    monkeypatch.setattr(store_module, 'RANGE_KEYS_MAX', 3)
+def test_a_range_answer_has_fewer_keys_than_the_item_limit_of_a_frame(store: Store):
+    assert Room().keys == RANGE_KEYS_MAX < ITEMS_MAX
     for n in range(5):
         put(store, b'k%d' % n)
-    result = read(store, b'k', b'l')
+    result = at_once(store.reading(RangeQuery(b'k', b'l'), Room(keys=3)))
     assert (len(result.kvs), result.more, result.cut, result.total) == (3, True, True, 5)
 
 
 def test_an_answer_over_the_byte_limit_is_cut_and_says_so(store: Store):
     for n in range(10):
         put(store, b'k%d' % n, b'x' * 1000)
-    result = store.range(RangeQuery(b'k', b'l'), bytes_max=2500)
+    result = at_once(store.reading(RangeQuery(b'k', b'l'), Room(bytes=2500)))
     assert (len(result.kvs), result.more, result.cut, result.total) == (3, True, True, 10)
 
 
@@ -390,10 +391,10 @@ def test_history_is_read_in_slices_of_bytes_and_whole_revisions(store: Store, mo
     monkeypatch.setattr('kstore.mvcc.watch.HISTORY_BYTES', 2_500)
     for _ in range(5):
         put(store, b'/a', bytes(1_000))
-    found, last = Hub(store, lambda *_: None).history(Scope(b'/', b'0', 0), 2)
-    assert ([c.revision for c in found], last) == ([2, 3, 4], 4)
-    found, last = Hub(store, lambda *_: None).history(Scope(b'/', b'0', 0), last + 1)
-    assert ([c.revision for c in found], last) == ([5, 6], 6)
+    hub = Hub(store, lambda *_: None)
+    for start, revisions in ((2, [2, 3, 4]), (5, [5, 6])):
+        events, last = hub.history(Scope(b'/', b'0', 0), start, Backlog())
+        assert ([KeyValue(*unpack(event)[1]).mod_revision for event in events], last) == (revisions, revisions[-1])
 
 
 def test_a_key_is_given_to_exactly_the_feeds_that_cover_it(store: Store):

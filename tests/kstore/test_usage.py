@@ -29,7 +29,7 @@ def test_a_key_is_counted_under_its_leading_path_segments(key: bytes, depth: int
 
 
 async def test_live_keys_are_counted_by_prefix_the_biggest_first(stores: Stores, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(usage, 'SLICE_KEYS', 3)
+    monkeypatch.setattr('kstore.mvcc.walk.BATCH_ROWS', 3)
     store = await stores(1)
     client = await store.client()
     for n in range(7):
@@ -43,5 +43,9 @@ async def test_live_keys_are_counted_by_prefix_the_biggest_first(stores: Stores,
     assert [keys for _, keys, _ in await client.usage(b'/a/small/', depth=1)] == [6]
     monkeypatch.setattr(usage, 'PREFIXES_MAX', 1)
     assert [(prefix, keys) for prefix, keys, _ in await client.usage()] == [(b'/a/big/', 4), (usage.REST, 6)]
+    for n in range(40):  # more prefixes than are kept, between the keys of one that becomes the biggest only at its end
+        await client.put(b'/a/%02d' % n, bytes(5000 * (n == 39)))
+        await client.put(b'/a/%02d/x' % n, bytes(300))
+    assert [(prefix, keys) for prefix, keys, _ in await client.usage()] == [(b'/a/', 40), (usage.REST, 50)]
     with pytest.raises(BadRequest, match='depth'):
         await client.usage(depth=0)

@@ -122,7 +122,7 @@ MUTANTS = (
     Mutant('compaction takes the deletion at its own revision', 'store', 666, 'kstore/mvcc/store.py',
            'if not record[12] and revision < target:', 'if not record[12] and revision <= target:'),
     Mutant('compaction takes the version that is still valid', 'store', 1, 'kstore/mvcc/store.py',
-           'if record[:12] != _NOWHERE:\n                doomed.append((Table.LOG, record[:12]))',
+           'if record[:12] != NOWHERE:\n                doomed.append((Table.LOG, record[:12]))',
            'if record[12] and revision < target:\n                doomed.append((Table.LOG, log_key))'),
     Mutant('a watch is silent about a restored snapshot', 'store', 107, 'kstore/member/watching.py',
            'subscription.behind = subscription.behind or published + 1', 'pass'),

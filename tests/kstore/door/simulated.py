@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from kcore.etcd.client import Client
+from kstore.client import StoreClient
 from kstore.member.member import Member
 from tests.sim.kstore.store_world import PORT, Machine, StoreWorld
 
@@ -34,6 +35,12 @@ class Simulated(StoreWorld):
         self.clients += 1
         env = self.world.host(f'client {self.clients}').env
         return await Client.connect(env, (machine or self.leader()).host.name, PORT)
+
+    async def native(self) -> StoreClient:
+        """A client of the store's own protocol."""
+        client = self.client()
+        await client.start()
+        return client
 
     def isolate(self, machine: Machine) -> None:
         for other in self.machines:

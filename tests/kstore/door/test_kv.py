@@ -9,7 +9,8 @@ import pytest
 from kcore.etcd import messages as pb
 from kcore.network.grpc.status import Code, GrpcError
 from kstore.door import proposer, reader, results
-from kstore.errors import Overloaded
+from kstore.errors import Overloaded, ResultTooLarge
+from kstore.model import Do
 from kstore.wire import failure
 from tests.kstore.door.simulated import simulated
 
@@ -112,7 +113,7 @@ async def test_more_writes_may_be_in_flight_than_one_session_holds(store, monkey
 
 @simulated()
 async def test_a_long_range_is_one_response_of_one_revision(store, monkeypatch):
-    monkeypatch.setattr(reader, 'PAGE_BYTES', 300)
+    monkeypatch.setattr('kstore.mvcc.steps.TURN_ROWS', 5)
     etcd = await store.etcd()
     keys = await fill(etcd, 20)
     for request, expected, more in [
@@ -126,30 +127,64 @@ async def test_a_long_range_is_one_response_of_one_revision(store, monkeypatch):
             assert ([kv.key for kv in found.kvs], found.count, found.more) == (expected, 20, more)
 
 
-@simulated()
-@pytest.mark.parametrize(('compacts', 'revision', 'count'), [(False, 2, 20), (True, 3, 19)])
-async def test_a_long_range_starts_again_only_if_a_compaction_overtakes_it(
-    store, monkeypatch, compacts, revision, count
-):
-    monkeypatch.setattr(reader, 'PAGE_BYTES', 300)
-    etcd, state = await store.etcd(), store.member.store
-    await fill(etcd, 20)
-    read = state.range
+@simulated(3)
+async def test_a_transaction_returns_all_that_it_reads_and_deletes(store):
+    etcd, native = await store.etcd(store.follower), await store.native()
+    keys = [b'big/%d' % n for n in range(6)]
+    big = {'key': b'big/', 'range_end': b'big0'}
 
-    def meanwhile(query, bytes_max):
-        if query.key == b'k08\0' and state.revision == 2:
-            state.delete(b'k19', 3, 0)
-            state.revision, state.compacted = 3, 3 * compacts
-        return read(query, bytes_max)
+    async def load() -> None:
+        for key in keys:
+            await etcd.call('KV/Put', key=key, value=bytes(1_000_000))
 
-    state.range = meanwhile
-    found = await etcd.call('KV/Range', **ALL)
-    assert (state.revision, found.header.revision, found.count, len(found.kvs)) == (3, revision, count, count)
+    await load()
+    done = await etcd.call('KV/Txn', success=[{'request_range': big}, {'request_delete_range': big}])
+    found = done.responses[0].response_range
+    assert ([kv.key for kv in found.kvs], found.more, done.responses[1].response_delete_range.deleted) == (
+        keys,
+        False,
+        6,
+    )
+    await load()
+    read = [Do.RANGE, b'big/', b'big0']
+    with pytest.raises(ResultTooLarge, match='was applied at revision 15'):
+        await native.txn([], [[Do.PUT, b'a', b''], read, [Do.PUT, b'b', b'']])
+    found, deleted = (await native.txn([], [read, [Do.DELETE, b'big/', b'big0']])).results
+    assert ([kv.key for kv in found.kvs], found.more, deleted.deleted) == (keys, False, 6)
+
+
+@simulated(3)
+async def test_the_long_ranges_of_a_transaction_see_the_writes_before_them_and_no_others(store, monkeypatch):
+    monkeypatch.setattr('kstore.door.deferred.TURN_ROWS', 0)
+    etcd = await store.etcd(store.follower)
+    keys = await fill(etcd, 4)
+    read = {'request_range': ALL}
+    inner = {'success': [{'request_delete_range': {'key': b'k00', 'range_end': b'k02'}}, read]}
+    steps = [
+        read,
+        PUT,
+        read,
+        {'request_txn': inner},
+        {'request_put': {'key': b'z'}},
+        {'request_range': ALL | {'revision': 2}},
+        read,
+    ]
+    done, _ = await asyncio.gather(etcd.call('KV/Txn', success=steps), etcd.call('KV/Put', key=b'later'))
+    first, _, second, nested, _, old, last = done.responses
+    reads = [one.response_range for one in (first, second, nested.response_txn.responses[1], old, last)]
+    assert [[kv.key for kv in found.kvs if kv.key != b'later'] for found in reads] == [
+        keys,
+        [b'a', *keys],
+        [b'a', *keys[2:]],
+        keys,
+        [b'a', *keys[2:], b'z'],
+    ]
+    assert all(kv.mod_revision <= found.header.revision for found in reads for kv in found.kvs)
 
 
 @simulated()
 async def test_a_response_over_the_limit_is_refused(store, monkeypatch):
-    monkeypatch.setattr(reader, 'PAGE_BYTES', 300)
+    monkeypatch.setattr('kstore.mvcc.steps.TURN_ROWS', 5)
     monkeypatch.setattr(reader, 'REPLY_BYTES_MAX', 3000)
     etcd = await store.etcd()
     await fill(etcd, 20)

@@ -19,7 +19,7 @@ from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.errors import Corrupt
 from kstore.etcdfile import bolt, rows
-from kstore.model import KeyValue
+from kstore.model import NO_END, KeyValue, RangeQuery
 from kstore.ops import backup, cli
 from kstore.ops.output import Output
 from kstore.state.auth import Accounts, Permission, User
@@ -182,7 +182,7 @@ async def test_a_file_with_any_damage_is_refused_or_gives_a_store_that_loads():
         else:
             store = StoreFsm(engine).store
             store.sweep()
-            store.page(b'\0', store.revision, 100)
+            store.range(RangeQuery(b'\0', NO_END))
     assert 100 < refused < 300
 
 

@@ -1,0 +1,184 @@
+"""Answers a range query in steps: it counts, filters, sorts and lists.
+
+The count covers the whole range, so every key is visited. Values are read only for the answer, or to sort by them.
+The state machine uses this too, so a result must be the same, byte for byte, in every release.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator
+from operator import itemgetter
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.model import KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
+from kstore.mvcc import select
+from kstore.mvcc.records import Place, pack_array
+from kstore.mvcc.steps import Steps
+from kstore.mvcc.walk import Moment, Row, Walk, cost_of
+from kstore.wire import pack, unpack
+
+if TYPE_CHECKING:
+    from kstore.mvcc.store import Store
+
+RANGE_BYTES_MAX = 4 * 1024 * 1024
+"""Bytes of key-values in one answer; a longer one is cut there, and the client fetches on at the same revision."""
+RANGE_KEYS_MAX = 100_000
+"""The most key-values in one answer, fewer than a frame may have items (`wire.ITEMS_MAX`). A longer one is cut."""
+PAGES_REMEMBERED = 1_000
+"""For how many paged lists in progress the number of remaining keys is cached."""
+COUNT_ONLY, KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `&` on a flag takes a microsecond
+UNLIMITED = 1 << 62
+
+_Ranked = tuple[bytes, bytes]
+"""What a row is sorted by, and its packed place."""
+_MEASURE = itemgetter(0)
+
+
+class Room(NamedTuple):
+    """Where an answer is cut."""
+
+    bytes: int = RANGE_BYTES_MAX
+    keys: int = RANGE_KEYS_MAX
+    counts_values: bool = True
+    """Whether values count although only the keys are asked for."""
+
+
+FRAME = Room()
+"""The room in an answer of the native protocol, and in the result of a transaction."""
+
+
+class RangeResult(NamedTuple):
+    revision: int
+    total: int
+    more: bool
+    kvs: list[bytes]
+    """Packed key-values."""
+    cut: bool
+    """Whether the room, rather than the query's limit, ended the list."""
+
+    def encode(self) -> bytes:
+        head = pack(self.revision) + pack(self.total) + pack(self.more)
+        return b'\x95' + head + pack_array(self.kvs) + pack(self.cut)
+
+
+class Reading:
+    """One query, whose revision and sort options are known to be valid."""
+
+    def __init__(self, store: Store, query: RangeQuery, moment: Moment, room: Room, *, writing: bool = False) -> None:
+        """`writing` is that of `Walk`."""
+        self._store = store
+        self._query = query
+        self._room = room
+        self._revision = store.revision
+        self._walk = Walk(store, query.key, query.end, moment, writing=writing)
+        is_paged = not (writing or moment.writes or select.is_special(query))
+        self._paged_at = moment.revision if is_paged else 0
+        """The revision for which the number of remaining keys may be cached."""
+        self._limit = query.limit if query.limit > 0 else UNLIMITED
+        self._most = 0 if query.flags & COUNT_ONLY else min(self._limit, room.keys)
+        self._descending = query.sort_order == SortOrder.DESCEND
+        self._kvs: list[bytes] = []
+        self._size = 0
+        self._total = 0
+        self._matches = 0
+
+    def result(self) -> Steps[RangeResult]:
+        """Raises Stopped."""
+        if self._most and (self._descending or self._query.sort_target != SortTarget.KEY):
+            yield from self._list_sorted()
+        else:
+            yield from self._list_by_key()
+        listed = len(self._kvs)
+        more = bool(self._most) and self._matches > listed
+        if more and self._paged_at:
+            self._remember(select.key_of(self._kvs[-1]) + b'\0', self._total - listed)
+        return RangeResult(self._revision, self._total, more, self._kvs, more and listed < self._limit)
+
+    def _remember(self, next_key: bytes, rest: int) -> None:
+        """Remember how many keys remain after this page, so that a paged list counts them only once."""
+        remaining = self._store.remaining
+        remaining[next_key, self._query.end, self._paged_at] = rest
+        if len(remaining) > PAGES_REMEMBERED:
+            del remaining[next(iter(remaining))]
+
+    def _matching(self) -> Steps[list[Row]]:
+        """The next rows that pass the filters."""
+        rows = yield from self._walk.batch()
+        self._total += len(rows)
+        if self._most and select.has_filter(self._query):
+            yield len(rows)
+            rows = [row for row in rows if select.passes(self._query, Place.of(row[1]))]
+        self._matches += len(rows)
+        return rows
+
+    @property
+    def _is_full(self) -> bool:
+        return len(self._kvs) >= self._most or self._size >= self._room.bytes
+
+    def _list(self, place: bytes) -> int:
+        """Add a row to the answer, and return the cost."""
+        kv = self._walk.key_value(place)
+        listed = select.without_value(kv) if self._query.flags & KEYS_ONLY else kv
+        self._kvs.append(listed)
+        self._size += len(kv if self._room.counts_values else listed)
+        return cost_of(kv)
+
+    def _list_by_key(self) -> Steps[None]:
+        known = self._store.remaining.get((self._query.key, self._query.end, self._paged_at))
+        while not self._walk.is_done:
+            for _, place in (yield from self._matching()):
+                if self._is_full:
+                    break
+                yield self._list(place)
+            if known is not None and self._is_full:
+                self._total = self._matches = known
+                return
+
+    def _list_sorted(self) -> Steps[None]:
+        """Sort each batch by itself, and merge these runs. Rows with equal measures stay in the order of their keys."""
+        runs: list[list[_Ranked]] = []
+        count = size = 0
+        while not self._walk.is_done:
+            run = []
+            for key, place in (yield from self._matching()):
+                measure = yield from self._measure(key, place)
+                run.append((measure, place))
+                size += self._value_bytes(measure)
+            run.sort(key=_MEASURE, reverse=self._descending)
+            runs.append(run)
+            count += len(run)
+            if count > 2 * self._most or size > 2 * self._room.bytes:
+                best, size = yield from self._best(runs)
+                runs = [best]
+                count = len(best)
+        for _, place in self._merged(runs):
+            if self._is_full:
+                break
+            yield 1 + self._list(place)
+
+    def _measure(self, key: bytes, place: bytes) -> Steps[bytes]:
+        if self._query.sort_target != SortTarget.VALUE:
+            yield 1
+            return select.measure(self._query.sort_target, key, place)
+        kv = self._walk.key_value(place)
+        yield 1 + cost_of(kv)
+        return KeyValue(*unpack(kv)).value
+
+    def _value_bytes(self, measure: bytes) -> int:
+        return len(measure) if self._query.sort_target == SortTarget.VALUE else 0
+
+    def _merged(self, runs: list[list[_Ranked]]) -> Iterator[_Ranked]:
+        return iter(heapq.merge(*runs, key=_MEASURE, reverse=self._descending))
+
+    def _best(self, runs: list[list[_Ranked]]) -> Steps[tuple[list[_Ranked], int]]:
+        """The rows that may still get into the answer, and the bytes of values that they hold."""
+        best: list[_Ranked] = []
+        size = 0
+        for row in self._merged(runs):
+            if len(best) >= self._most or size >= self._room.bytes:
+                break
+            best.append(row)
+            size += self._value_bytes(row[0])
+            yield 1
+        return best, size

@@ -1,0 +1,37 @@
+"""The formats of the rows that hold keys and their versions. They are part of the tables on disk and of snapshots."""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import NamedTuple
+
+PLACE = Struct('>QQIQq')
+"""A row of `Table.KEYS` or `Table.DEAD`: the fields of `Place`. Its bytes 8 to 20 are the version's log key."""
+LOG_KEY = Struct('>QI')
+"""The key of a row of `Table.LOG`: revision and sub-revision."""
+NOWHERE = bytes(LOG_KEY.size)
+"""The log key of the version before a key's first."""
+HEAD = 13
+"""The bytes before the key-value in a log record: the log key of the version before, then 1 for a put, else 0."""
+_SHORT = [bytes([0x90 | n]) for n in range(16)]  # the heads of short arrays
+
+
+class Place(NamedTuple):
+    """The position of a version, with all its fields but the key and the value."""
+
+    create: int
+    mod: int
+    sub: int
+    version: int
+    lease: int
+
+    @staticmethod
+    def of(row: bytes) -> Place:
+        return Place._make(PLACE.unpack(row))
+
+
+def pack_array(items: list[bytes]) -> bytes:
+    """A msgpack array of packed items."""
+    n = len(items)
+    head = _SHORT[n] if n < 16 else b'\xdc' + n.to_bytes(2, 'big') if n < 65536 else b'\xdd' + n.to_bytes(4, 'big')
+    return head + b''.join(items)

@@ -1,0 +1,65 @@
+"""Work that can pause, so that a long read does not keep a member from its heartbeats.
+
+Such work is a generator that yields the cost of what it has just done. The unit is a row, about two microseconds.
+The tables may change at every `yield`, so no scan may be open there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Generator
+from typing import Generic, TypeVar
+
+TURN_ROWS = 4_096
+"""The cost at which work pauses for one event-loop iteration."""
+ROW_BYTES = 1024
+"""The bytes of values that cost as much as a row."""
+LONG_READS_MAX = 4
+"""The reads of each protocol that need several iterations and run at a time. Further ones wait."""
+
+T = TypeVar('T')
+Steps = Generator[int, None, T]
+
+
+class Job(Generic[T]):
+    """Work that has begun. Finish it or close it."""
+
+    result: T
+    """Set once `advance` has returned True."""
+
+    def __init__(self, steps: Steps[T]) -> None:
+        self._steps = steps
+
+    def advance(self) -> bool:
+        """Do the work of one event-loop iteration, and return whether it is done."""
+        cost = 0
+        try:
+            while cost < TURN_ROWS:
+                cost += next(self._steps)
+        except StopIteration as done:
+            self.result = done.value
+            return True
+        return False
+
+    async def finish(self) -> T:
+        with contextlib.closing(self):
+            while not self.advance():  # noqa: ASYNC110 — this lets other work run, and waits for nothing
+                await asyncio.sleep(0)
+        return self.result
+
+    def close(self) -> None:
+        self._steps.close()
+
+
+async def paced(steps: Steps[T]) -> T:
+    """Do the work between other work. Short work is done without a pause."""
+    return await Job(steps).finish()
+
+
+def at_once(steps: Steps[T]) -> T:
+    """Do the work without a pause, as the state machine must."""
+    job = Job(steps)
+    while not job.advance():
+        pass
+    return job.result

@@ -1,0 +1,107 @@
+"""Goes through the keys of a range as they were at one moment, a batch at a time, while the store goes on writing."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterator
+from itertools import islice
+from operator import itemgetter
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.engine.layers import Table
+from kstore.model import NO_END, KeyValue
+from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE
+from kstore.mvcc.steps import ROW_BYTES, Steps
+from kstore.wire import unpack
+
+if TYPE_CHECKING:
+    from kstore.mvcc.store import Store
+
+BATCH_ROWS = 256
+"""The rows that one scan takes from the tables."""
+_NO_VERSION = bytes(8)
+
+Row = tuple[bytes, bytes]
+"""A key, and the packed place of its version."""
+
+
+class Moment(NamedTuple):
+    """The state after a revision, and after the first `writes` of the transaction that makes the next one."""
+
+    revision: int
+    writes: int = 0
+
+
+class Walk:
+    """The keys of a range, ascending. Hold the moment's revision (see `Store.holding`) while it may pause."""
+
+    def __init__(self, store: Store, key: bytes, end: bytes | None, moment: Moment, *, writing: bool = False) -> None:
+        """`writing`: a transaction has written at the next revision, and has not ended yet."""
+        self._store = store
+        self._start = key
+        self._end = key + b'\0' if end is None else end
+        self._moment = moment
+        self._writing = writing
+        self._unseen = LOG_KEY.pack(moment.revision + 1, moment.writes)
+        """The first log key that is too new."""
+        self.is_done = False
+
+    def batch(self) -> Steps[list[Row]]:
+        """The next rows, which may be none although more follow. Raises Stopped."""
+        self._store.check_retained(self._moment.revision)
+        rows = list(islice(self._scan(), BATCH_ROWS))
+        cost = len(rows) + 1
+        self.is_done = len(rows) < BATCH_ROWS
+        if not self.is_done:
+            self._start = rows[-1][0]
+            while rows[-1][0] == self._start:  # both tables may name a key
+                rows.pop()
+        found = []
+        for key, place in rows:
+            if place is not None and place[8:20] >= self._unseen:
+                place = yield from self._earlier(place[8:20])  # noqa: PLW2901
+            if place is not None and place[20:28] != _NO_VERSION:
+                found.append((key, place))
+        yield cost
+        return found
+
+    def key_value(self, place: bytes) -> bytes:
+        """The packed key-value of a row. Raises Stopped."""
+        self._store.check_retained(self._moment.revision)
+        return self._store.record(place[8:20])[HEAD:]
+
+    def each(self, take: Callable[[bytes], bool]) -> Steps[None]:
+        """Pass each packed key-value to `take`, until that returns False. Raises Stopped."""
+        while not self.is_done:
+            for _, place in (yield from self.batch()):
+                kv = self.key_value(place)
+                if not take(kv):
+                    return
+                yield cost_of(kv)
+
+    def _scan(self) -> Iterator[tuple[bytes, bytes | None]]:
+        engine = self._store.engine
+        end = None if self._end == NO_END else self._end
+        live = engine.visit(Table.KEYS, self._start, end)
+        if self._moment.revision >= self._store.revision + self._writing:
+            return live
+        return heapq.merge(live, engine.visit(Table.DEAD, self._start, end), key=itemgetter(0))
+
+    def _earlier(self, log_key: bytes) -> Steps[bytes | None]:
+        """Follow a key's versions back to the moment. Returns the place of that version; None if there was none."""
+        while log_key != NOWHERE:
+            self._store.check_retained(self._moment.revision)
+            record = self._store.engine.get(Table.LOG, log_key)
+            if record is None:
+                break
+            yield cost_of(record)
+            if log_key < self._unseen:
+                kv = KeyValue(*unpack(record[HEAD:]))
+                return PLACE.pack(kv.create_revision, *LOG_KEY.unpack(log_key), kv.version, kv.lease)
+            log_key = record[:12]
+        return None
+
+
+def cost_of(record: bytes) -> int:
+    """What it costs to look a record up."""
+    return 2 + len(record) // ROW_BYTES
