@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from kcore.env import Env
@@ -13,6 +14,7 @@ from kcore.tasks import start_detached
 from kstore.command import Action, Caller
 from kstore.door.callers import Callers
 from kstore.door.proposer import Proposer
+from kstore.door.uses import Uses
 from kstore.member.member import Member
 from kstore.member.tickets import answer_of
 from kstore.state.auth import ROOT
@@ -31,7 +33,8 @@ class Door:
     def __init__(self, member: Member, env: Env) -> None:
         self.member, self.env = member, env
         self.cluster_id, self.member_id = cluster_id(member.config.cluster), member.config.id
-        self.callers = Callers(member.config, member.fsm, env.clock)
+        uses = Uses(member, env.clock, partial(self.write, None), self.start)
+        self.callers = Callers(member.config, member.fsm, env.clock, uses)
         self.caller = self.callers.of
         self.proposer = Proposer(member, env)
         self.acknowledged = 0
@@ -41,6 +44,7 @@ class Door:
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._closers: list[Callable[[], object]] = []
         self._last_header = (0, 0), b''
+        uses.wake()  # the last run may have left a record
 
     def header(self, revision: int = 0) -> pb.ResponseHeader:
         """The header of a response at a revision; by default at the current one."""

@@ -91,6 +91,7 @@ class _Renewals:
         """For each unanswered request its header, and then also the rest of its response."""
         self._is_last = False
         call.on_half_close = self._half_closed
+        door.callers.keep(call)
 
     def take(self, request: pb.LeaseKeepAliveRequest) -> None:
         self._door.member.fsm.auth.check_lease(self._door.caller(self._call), request.ID, write=True)

@@ -17,12 +17,10 @@ from structlog.testing import capture_logs
 from kcore.config import split_address
 from kcore.etcd.client import Client
 from kcore.network.grpc.status import GrpcError
-from kcore.sim import World
 from kstore.client import StoreClient
 from kstore.command import Action, Caller, Command
-from kstore.config import StoreConfig
 from kstore.door import passwords
-from kstore.door.callers import Callers
+from kstore.door.core import Door
 from kstore.errors import BadRequest, Denied
 from kstore.member.verify import _dated_hash
 from kstore.wire import LEVEL, FrameReader, Hello, Op, Peer, Role, cluster_id, frame, pack, unpack
@@ -94,7 +92,7 @@ async def test_a_member_that_has_missed_the_enabling_of_auth_lets_nobody_past_it
     await client.call('Auth/AuthEnable')
     leader.member.node.propose(Command(Action.AUTH, ['offer secret', b's']).encode(), lambda _: None)
     await until(lambda: leader.member.fsm.auth.accounts.secret)
-    token = Callers(leader.member.config, leader.member.fsm, store.world.clock).issue(Caller('root'))
+    token = Door(leader.member, leader.host.env).callers.issue(Caller('root'))
     with_token.metadata = {b'token': token.encode()}
     assert not behind.member.fsm.auth.enabled
     forged: list[bytes] = []
@@ -112,29 +110,87 @@ async def test_a_member_that_has_missed_the_enabling_of_auth_lets_nobody_past_it
     await reader.close()
 
 
-def test_a_token_ends_where_it_was_not_used_for_its_time_to_live_and_cannot_be_altered():
-    world, machine = World(1), raised()
-    for change in (('add user', 'root', b''), ('grant role', 'root', 'root'), ('enable',), ('offer secret', b's')):
-        machine.do(Action.AUTH, *change)
-    root = Caller('root', machine.fsm.auth.user('root').since)
-    here, there = (Callers(StoreConfig(data_dir=Path()), machine.fsm, world.clock) for _ in range(2))
+@pytest.fixture
+def no_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hash passwords in the event loop, because virtual time does not wait for a thread."""
 
-    def invalid(callers: Callers, token: bytes) -> None:
-        with pytest.raises(Denied, match='invalid auth token'):
-            callers.verify(token)
+    async def run(_: object, function: Callable[..., Any], *arguments: Any) -> Any:
+        return function(*arguments)
 
-    async def main() -> None:
-        token = here.issue(root).encode()
-        for at in range(len(token)):
-            invalid(there, token[:at] + (b'A' if token[at] != ord('A') else b'B') + token[at + 1 :])
-        for _ in range(3):
-            await asyncio.sleep(299)
-            assert here.verify(token) == root
-        invalid(there, token)
-        await asyncio.sleep(301)
-        invalid(here, token)
+    monkeypatch.setattr(passwords.Passwords, '_run', run)
 
-    world.run(main())
+
+@simulated(bcrypt_cost=4)
+async def test_a_token_cannot_be_altered(store, no_threads):
+    etcd = await store.etcd()
+    await enable(etcd)
+    token = (await login(etcd))[b'token']
+    for at in range(len(token)):
+        etcd.metadata = {b'token': token[:at] + (b'A' if token[at] != ord('A') else b'B') + token[at + 1 :]}
+        with pytest.raises(GrpcError, match='invalid auth token'):
+            await etcd.call('KV/Range', key=b'a')
+
+
+async def read_with(store, machine, token: dict[bytes, bytes]) -> None:
+    etcd = await store.etcd(machine)
+    etcd.metadata = token
+    await etcd.call('KV/Range', key=b'a')
+
+
+async def restart(store, pause_s: float = 0.0) -> None:
+    for machine in store.machines:
+        await store.kill(machine)
+    await asyncio.sleep(pause_s)
+    await store.boot()
+
+
+@simulated(3, bcrypt_cost=4, auth_token_ttl_s=8)
+async def test_a_token_in_use_is_valid_at_other_members_and_after_a_long_stop_and_an_idle_one_ends(store, no_threads):
+    here, there, _ = store.machines
+    etcd = await store.etcd(here)
+    await enable(etcd)
+    idle = await login(etcd)
+    await asyncio.sleep(1)
+    token = await login(etcd)
+    for _ in range(3):
+        await asyncio.sleep(5)
+        await read_with(store, here, token)
+    await read_with(store, there, token)
+    await restart(store, pause_s=20)
+    await read_with(store, here, token)
+    with pytest.raises(GrpcError, match='invalid auth token'):
+        await read_with(store, here, idle)
+    await read_with(store, there, token)
+    await asyncio.sleep(10)
+    for machine in store.machines:
+        with pytest.raises(GrpcError, match='invalid auth token'):
+            await read_with(store, machine, token)
+    await restart(store)
+    with pytest.raises(GrpcError, match='invalid auth token'):
+        await read_with(store, here, token)
+
+
+@simulated(bcrypt_cost=4, auth_token_ttl_s=5)
+async def test_a_lease_is_renewed_less_often_than_its_token_lives_until_the_password_changes(store, no_threads):
+    etcd = await store.etcd()
+    await enable(etcd)
+    token = await login(etcd)
+    lease = (await etcd.call('Lease/LeaseGrant', TTL=30)).ID
+    renewals = etcd.stream('Lease/LeaseKeepAlive')
+    await asyncio.sleep(12)
+    renewals.send(ID=lease)
+    assert (await renewals.read()).TTL == 30
+    await asyncio.sleep(12)
+    await restart(store)
+    etcd = await store.etcd()
+    etcd.metadata = token
+    renewals = etcd.stream('Lease/LeaseKeepAlive')
+    renewals.send(ID=lease)
+    assert (await renewals.read()).TTL == 30
+    await etcd.call('Auth/UserChangePassword', name='root', password='other')
+    renewals.send(ID=lease)
+    with pytest.raises(GrpcError, match='invalid auth token'):
+        await renewals.read()
 
 
 async def test_a_write_is_checked_against_the_accounts_at_the_time_that_it_is_applied():
