@@ -2,6 +2,7 @@
 
     python -m tests.kstore.door.differential --operations 100000 --seed 1 [--etcd PROGRAM]...
 
+Large transactions follow, then leases over kill -9, then users and roles, also over kill -9.
 The exit code is 1 at the first difference, because the states may differ from there on.
 """
 
@@ -11,7 +12,6 @@ import argparse
 import asyncio
 import contextlib
 import shutil
-import subprocess
 import sys
 import tempfile
 from collections import Counter
@@ -19,16 +19,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from kcore.env import Env
 from kcore.etcd import messages as pb
-from kcore.etcd.client import Client
 from kcore.etcd.methods import METHODS
-from kcore.network.grpc.status import GrpcError
-from tests.kstore.door.differential.requests import Requests
-from tests.kstore.door.differential.sides import PATIENCE_S, Side
-from tests.support.ports import free_ports
+from tests.kstore.door.differential import large
+from tests.kstore.door.differential.accounts import ROOT, USERS, Accounts
+from tests.kstore.door.differential.requests import LEASES, LONG_S, Requests
+from tests.kstore.door.differential.sides import Side
 
 WATCHES_MAX = 12
+SHOWN_MAX = 20_000
+"""The characters of a message that a difference shows."""
 
 
 class Difference(Exception):
@@ -54,15 +54,66 @@ class Comparison:
                 await self._catch_up()
             await self._ask(name, **fields)
         await self._let_a_lease_expire()
+        await self._keep_leases_over_restarts(rounds=1 + operations // 20_000)
+        for fields in large.transactions(self._requests.rng, 10 + operations // 1_000):
+            await self._ask('KV/Txn', **fields)
+            self.counts['large transactions'] += 1
+        await self._use_accounts(operations // 6)
 
-    async def _ask(self, name: str, /, **fields: Any) -> Any:
+    async def _restart(self) -> None:
+        sides = (self._ours, *self._etcds)
+        for side in sides:
+            side.kill()
+        await asyncio.gather(*(side.start() for side in sides))
+        self._watches.clear()
+        self.counts['restarts'] += 1
+
+    async def _keep_leases_over_restarts(self, rounds: int) -> None:
+        """Long leases keep their keys. A short one ends after the restart, and takes its keys along."""
+        rng = self._requests.rng
+        for _ in range(rounds):
+            for lease in LEASES:
+                await self._ask('Lease/LeaseGrant', ID=lease, TTL=LONG_S)
+            for _ in range(30):
+                await self._ask('KV/Put', key=b'leased/%d' % rng.randrange(20), lease=rng.choice([0, *LEASES]))
+            await self._ask('Lease/LeaseRevoke', ID=rng.choice(LEASES))
+            await self._ask('Lease/LeaseGrant', ID=98, TTL=3)
+            await self._ask('KV/Put', key=b'leased/short', lease=98)
+            await self._restart()
+            for side in (self._ours, *self._etcds):
+                await side.wait_until_deleted(b'leased/short')
+            await self._ask('Lease/LeaseLeases')
+            for lease in (98, *LEASES):
+                await self._ask('Lease/LeaseTimeToLive', ID=lease, keys=True)
+                await self._ask('Lease/LeaseKeepAlive', ID=lease)
+            await self._ask('Lease/LeaseRevoke', ID=rng.choice(LEASES))
+            await self._ask('KV/Range', key=b'\0', range_end=b'\0')
+
+    async def _use_accounts(self, operations: int) -> None:
+        accounts = Accounts(self._requests.rng)
+        for user, name, fields in accounts.setup():
+            await self._ask(name, user, **fields)
+        for restarts in (False, True):
+            if restarts:
+                await self._restart()
+            for side in (self._ours, *self._etcds):
+                for user in (ROOT, *USERS):
+                    await side.log_in(user)
+            for _ in range(operations // 2):
+                user, name, fields = accounts.next()
+                answer = await self._ask(name, user, **fields)
+                self.counts['served for a user'] += user in USERS and not isinstance(answer, tuple)
+
+    async def _ask(self, name: str, user: str = '', /, **fields: Any) -> Any:
         request = METHODS[name].request(**fields)
         self.asked += 1
-        ours, *others = await asyncio.gather(*(side.ask(name, request) for side in (self._ours, *self._etcds)))
+        ours, *others = await asyncio.gather(*(side.ask(name, request, user) for side in (self._ours, *self._etcds)))
         self.counts[name] += 1
         for side, theirs in zip(self._etcds, others, strict=True):
             if theirs != ours:
-                raise Difference(f'{name}\n{request}\n--- {side.name} answers\n{theirs}\n--- we answer\n{ours}')
+                asked, answered, expected = (str(part)[:SHOWN_MAX] for part in (request, ours, theirs))
+                answers = f'--- {side.name} answers\n{expected}\n--- we answer\n{answered}'
+                raise Difference(f'{user} {name}\n{asked}\n{answers}')
         if isinstance(ours, tuple):
             self.counts[f'refused: {ours[1]}'] += 1
         else:
@@ -119,40 +170,14 @@ class Comparison:
         await self._ask('KV/Range', key=b'\0', range_end=b'\0')
 
 
-def _start(stack: contextlib.ExitStack, folder: Path, etcd: str | None) -> int:
-    """Start etcd, or without its program our store. Returns the port."""
-    port, peer_port = free_ports(2)
-    data, clients, peers = folder / str(port), f'http://127.0.0.1:{port}', f'http://127.0.0.1:{peer_port}'
-    command = [sys.executable, '-m', 'kstore', '--listen', f'127.0.0.1:{port}', '--compact-age-s=0']
-    if etcd is not None:
-        command = [
-            etcd, '--unsafe-no-fsync', '--heartbeat-interval=20', '--election-timeout=200',
-            '--listen-client-urls', clients, '--advertise-client-urls', clients, '--listen-peer-urls', peers,
-            '--initial-advertise-peer-urls', peers, '--initial-cluster', f'default={peers}',
-        ]  # fmt: skip
-    log = stack.enter_context(data.with_suffix('.log').open('wb'))
-    process = stack.enter_context(subprocess.Popen([*command, '--data-dir', data], stdout=log, stderr=log))
-    stack.callback(process.kill)
-    return port
-
-
-async def _connect(stack: contextlib.ExitStack, port: int, name: str) -> Side:
-    async with asyncio.timeout(PATIENCE_S):
-        while True:
-            with contextlib.suppress(OSError, GrpcError):
-                client = await Client.connect(Env.real(), '127.0.0.1', port)
-                stack.callback(client.close)
-                await client.call('KV/Range', key=b'a')
-                return Side(name, client)
-            await asyncio.sleep(0.05)
-
-
 async def compare(etcds: Sequence[str], operations: int, seed: int) -> Counter[str]:
     """Returns how often each method was called, and each error came. Raises Difference."""
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='differential-')))
-        started = [(_start(stack, folder, program), program or 'kstore') for program in (None, *etcds)]
-        ours, *others = [await _connect(stack, port, name) for port, name in started]
+        ours, *others = sides = [Side(folder, program) for program in (None, *etcds)]
+        for side in sides:
+            stack.callback(side.kill)
+            await side.start()
         comparison = Comparison(ours, others, seed)
         try:
             await comparison.run(operations)

@@ -4,27 +4,84 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import subprocess
+import sys
 from collections import defaultdict
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
+from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.etcd.client import Client
 from kcore.network.grpc.status import GrpcError
+from tests.support.ports import free_ports
 
 PATIENCE_S = 60.0
 _MEASURES = (None, 'version', 'create_revision', 'mod_revision', 'value')
 
 
 class Side:
-    def __init__(self, name: str, client: Client) -> None:
-        self.name, self._client = name, client
-        self._renewals, self._watch = client.stream('Lease/LeaseKeepAlive'), client.stream('Watch/Watch')
+    """A process of etcd, or without its program one of our store, and a client of it."""
+
+    def __init__(self, folder: Path, etcd: str | None) -> None:
+        self.name = etcd or 'kstore'
+        self._port, peer_port = free_ports(2)
+        self._data = folder / str(self._port)
+        clients, peers = f'http://127.0.0.1:{self._port}', f'http://127.0.0.1:{peer_port}'
+        self._command = [sys.executable, '-m', 'kstore', '--listen', f'127.0.0.1:{self._port}', '--compact-age-s=0']
+        if etcd is not None:
+            self._command = [
+                etcd,
+                '--heartbeat-interval=20',
+                '--election-timeout=200',
+                f'--listen-client-urls={clients}',
+                f'--advertise-client-urls={clients}',
+                f'--listen-peer-urls={peers}',
+                f'--initial-advertise-peer-urls={peers}',
+                f'--initial-cluster=default={peers}',
+            ]
+        self._running = contextlib.ExitStack()
+        self._tokens: dict[str, bytes] = {}
+        self._starts = 0
         self.events: defaultdict[int, list[Any]] = defaultdict(list)
         """By watch id: its events since they were last compared, and the revision if a compaction has ended it."""
 
-    async def ask(self, name: str, request: Any) -> Any:
-        """The response, or the code and text of the error."""
+    async def start(self) -> None:
+        """Start the process, and wait until it has a leader."""
+        log = self._running.enter_context(self._data.with_suffix('.log').open('ab'))
+        command = [*self._command, '--bcrypt-cost=4', f'--data-dir={self._data}']
+        process = self._running.enter_context(subprocess.Popen(command, stdout=log, stderr=log))
+        self._running.callback(process.kill)
+        self._starts += 1
+        async with asyncio.timeout(PATIENCE_S):
+            while not await self._connect():
+                await asyncio.sleep(0.05)
+
+    async def _connect(self) -> bool:
+        try:
+            self._client = await Client.connect(Env.real(), '127.0.0.1', self._port)
+            self._running.callback(self._client.close)
+            await self._client.call('KV/Range', key=b'a')
+        except OSError:
+            return False
+        except GrpcError as e:
+            if 'user name is empty' not in str(e):
+                return False
+        self._renewals = self._client.stream('Lease/LeaseKeepAlive')
+        self._watch = self._client.stream('Watch/Watch')
+        return True
+
+    def kill(self) -> None:
+        self._running.close()
+
+    async def log_in(self, user: str) -> None:
+        self._client.metadata = {}
+        self._tokens[user] = (await self._client.call('Auth/Authenticate', name=user, password=user)).token.encode()
+
+    async def ask(self, name: str, request: Any, user: str = '') -> Any:
+        """The response, or the code and text of the error. Streams have no user."""
+        self._client.metadata = {b'token': self._tokens[user]} if user else {}
         try:
             if name == 'Watch/Watch':
                 self._watch.send(request)
@@ -39,7 +96,14 @@ class Side:
             return e.code.name, str(e)
         except OSError as e:
             return 'no answer', f'{self.name}: {e}'
+        if self._starts > 1 and isinstance(response, pb.LeaseTimeToLiveResponse) and response.TTL > 0:
+            response.TTL = min(response.TTL, response.grantedTTL - 1)  # a restarted etcd adds an election timeout
         return _normal(request, response)
+
+    async def wait_until_deleted(self, key: bytes) -> None:
+        async with asyncio.timeout(PATIENCE_S):
+            while (await self._client.call('KV/Range', key=key)).count:
+                await asyncio.sleep(0.1)
 
     async def read_events(self, enough: Callable[[], bool]) -> None:
         with contextlib.suppress(TimeoutError):  # the comparison shows what is missing
@@ -75,6 +139,8 @@ def _normal(request: Any, response: Any) -> Any:
         response.keys.sort()
         if 0 < response.grantedTTL - response.TTL < 86400:
             response.TTL = response.grantedTTL - 1
+    elif isinstance(response, pb.AuthRoleGetResponse):
+        response.perm.sort(key=lambda permission: (permission.key, permission.range_end, permission.permType))
     elif isinstance(response, pb.LeaseLeasesResponse):
         response.leases.sort(key=lambda lease: lease.ID)
     return response
