@@ -46,7 +46,7 @@ SLICE_RECORDS = 256
 SLICES = 16
 """The iterations that a flush is spread over, so that it keeps up with heavy writes."""
 SLICE_RECORDS_MAX = 4_096
-"""The most records that a flush puts per iteration. That of a large deletion takes more iterations."""
+"""The most records that a flush puts per iteration, unless writers would outrun it. A large deletion takes longer."""
 ROOM_BYTES = 1 << 20
 """The free space that a flush may need besides its own pages. With less, a failed write counts as a full disk."""
 READERS_MAX = 1024
@@ -200,7 +200,8 @@ class LmdbBackend:
         self._read = self._rows()
 
     async def _fill(self, txn: lmdb.Transaction, layer: Layer, digests: list[int]) -> tuple[int, ...]:
-        budget = slice_records = min(max(SLICE_RECORDS, -(-layer.records // SLICES)), SLICE_RECORDS_MAX)
+        share = max(SLICE_RECORDS, -(-layer.records // SLICES))
+        budget = min(share, SLICE_RECORDS_MAX)
         for table in Table:
             keys, values, at = layer.keys[table], layer.values[table], 0
             while part := keys[at : at + budget]:  # sorted: neighbours share pages
@@ -208,8 +209,9 @@ class LmdbBackend:
                 at += len(part)
                 budget -= len(part)
                 if budget == 0:
-                    budget = slice_records
+                    before = layer.records_behind
                     await asyncio.sleep(0)
+                    budget = min(share, SLICE_RECORDS_MAX + 2 * (layer.records_behind - before))
         return tuple(digests)
 
     async def compact(self) -> None:

@@ -106,7 +106,7 @@ class Backend(Protocol):
 class Layer:
     """Changed records of every table: a value, or `None` for a deleted record."""
 
-    __slots__ = ('bytes', 'keys', 'records', 'values')
+    __slots__ = ('bytes', 'keys', 'records', 'successor', 'values')
 
     def __init__(self) -> None:
         self.values: list[dict[bytes, bytes | None]] = [{} for _ in Table]
@@ -114,6 +114,13 @@ class Layer:
         """The same keys, sorted, so that a scan needs no sorting."""
         self.records = 0
         self.bytes = 0
+        self.successor: Layer | None = None
+        """The layer that takes the writes while this one is flushed."""
+
+    @property
+    def records_behind(self) -> int:
+        """The records that were written since this layer's flush began."""
+        return self.successor.records if self.successor else 0
 
     def set(self, table: int, key: bytes, value: bytes | None) -> None:
         values = self.values[table]
@@ -238,6 +245,7 @@ class Engine:
             self._frozen, self._active = self._active, Layer()
         else:
             self._fold()
+        self._frozen.successor = self._active
         await self.backend.write(self._frozen, applied)
         self._frozen = Layer()
 

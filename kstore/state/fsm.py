@@ -13,6 +13,8 @@ import zlib
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
 from typing import Any
 
+import structlog
+
 from kstore import wire
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
@@ -26,6 +28,10 @@ from kstore.state import auth
 from kstore.state.session import Sessions
 from kstore.wire import LEVEL, pack
 
+log = structlog.get_logger('kstore.state')
+
+LARGE_WRITE_KEYS = 5_000
+"""A command that changes more keys is logged. It is one atomic write, and takes about as long as a heartbeat."""
 ALARMS_MAX = 256
 """Alarms raised by hand; one more is refused."""
 SNAPSHOT_CHUNK_BYTES = 512 * 1024
@@ -135,6 +141,8 @@ class StoreFsm:
             if len(self._changes) != before:
                 raise
             result = wire.failure(BadRequest(f'malformed command: {e}'))
+        if len(self._changes) - before > LARGE_WRITE_KEYS:
+            log.warning('one write changed many keys, and all other work waited', keys=len(self._changes) - before)
         if command.client:
             self.sessions.record(command.client, command.sequence, result)
         return result

@@ -16,7 +16,7 @@ from kcore.env import is_full
 from kcore.network.grpc.status import GrpcError
 from kstore.client import StoreClient
 from kstore.command import Action, Command
-from kstore.engine.disk import SLICE_RECORDS, SLICES, LmdbBackend
+from kstore.engine.disk import SLICE_RECORDS, SLICE_RECORDS_MAX, SLICES, LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, NoSpace
 from kstore.member.space import Space
@@ -227,8 +227,16 @@ async def test_a_flush_that_fits_only_in_part_is_a_full_disk_and_can_be_repeated
     engine.close()
 
 
-async def test_a_flush_uses_a_bounded_number_of_loop_iterations_to_keep_up_with_writers(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ('records', 'written_per_turn', 'turns_wanted'),
+    [
+        (2 * SLICE_RECORDS, 1, range(1, 3)),
+        (50 * SLICES * SLICE_RECORDS, 5_000, range(1, SLICES + 1)),
+        (25 * SLICE_RECORDS_MAX, 0, range(25, 26)),
+    ],
+)
+async def test_a_flush_takes_short_turns_and_longer_ones_to_keep_up_with_writers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, records: int, written_per_turn: int, turns_wanted: range
 ):
     engine = Engine(LmdbBackend(tmp_path))
     turns, sleep, mine = 0, asyncio.sleep, asyncio.current_task()
@@ -237,16 +245,15 @@ async def test_a_flush_uses_a_bounded_number_of_loop_iterations_to_keep_up_with_
         nonlocal turns
         if asyncio.current_task() is mine:  # not what else sleeps in this process
             turns += 1
-            engine.put(Table.KEYS, b'later/%d' % turns, b'v')  # goes to the next flush
+            for n in range(written_per_turn):
+                engine.put(Table.KEYS, b'later/%02d/%04d' % (turns, n), b'v')  # goes to the next flush
         await sleep(delay)
 
     monkeypatch.setattr(asyncio, 'sleep', counting)
-    for records, most in ((2 * SLICE_RECORDS, 2), (50 * SLICES * SLICE_RECORDS, SLICES)):
-        for n in range(records):
-            engine.put(Table.LOG, b'%08d' % n, b'v')
-        turns = 0
-        await engine.flush(1)
-        assert 0 < turns <= most
+    for n in range(records):
+        engine.put(Table.LOG, b'%08d' % n, b'v')
+    await engine.flush(1)
+    assert turns in turns_wanted
     engine.close()
 
 

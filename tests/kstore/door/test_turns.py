@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Iterator
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
 from kcore.etcd import messages as pb
 from kstore.engine.memory import MemoryBackend
@@ -100,7 +101,10 @@ async def test_a_long_read_leaves_room_for_other_work(store, monkeypatch):
 async def test_a_large_deletion_does_not_slow_down_those_who_read_past_it(store, monkeypatch):
     etcd, native = await store.etcd(), await store.native()
     await load(etcd)
-    deleted = (await etcd.call('KV/DeleteRange', **ALL)).header.revision
+    monkeypatch.setattr('kstore.state.fsm.LARGE_WRITE_KEYS', KEYS - 1)
+    with capture_logs() as logs:
+        deleted = (await etcd.call('KV/DeleteRange', **ALL)).header.revision
+    assert [entry['keys'] for entry in logs if 'many keys' in entry['event']] == [KEYS], logs
     await etcd.call('KV/Put', key=b'z')
     await etcd.call('KV/Put', key=b'z')
     await asyncio.sleep(2)
