@@ -25,7 +25,7 @@ from pathlib import Path
 
 from bench.common import Figures, Settings, emit, now, percentile
 from bench.proxy import process, used_us
-from kcore.openfiles import raise_open_files
+from kcore.env.openfiles import raise_open_files
 from kcore.process import GC_THRESHOLDS
 from kingress.dial import from_host
 from kingress.proxy.pool import Pool

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from kcore import log
 from kcore.env import Env
-from kcore.openfiles import raise_open_files
+from kcore.env.openfiles import raise_open_files
 from kcore.priority import prefer_latency
 from kcore.tasks import until_signalled
 

@@ -11,7 +11,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
-from kcore.openfiles import raise_open_files
+from kcore.env.openfiles import raise_open_files
 from kcore.process import Ready
 from kcore.tasks import first
 from kingress.config import IngressConfig

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
 
 from kcore.env import tlsserver
-from kcore.openfiles import Gauge, raise_open_files
+from kcore.env.openfiles import Gauge, raise_open_files
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector

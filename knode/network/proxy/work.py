@@ -11,7 +11,7 @@ from typing import Protocol
 from kcore.contracts.clusterset import MAPPED
 from kcore.contracts.private import on_machine
 from kcore.env import Clock
-from kcore.openfiles import raise_open_files
+from kcore.env.openfiles import raise_open_files
 from knode.network.netns.listening import has_listener
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners

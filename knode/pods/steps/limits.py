@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from kcore import openfiles
+from kcore.env import openfiles
 from knode.pods.host import Host
 from knode.pods.resources import IMAGE_RLIMITS, limits_of, oom_score, qos_class, rlimits
 from knode.pods.sizes import size_facts
