@@ -17,9 +17,6 @@ SPARE_FILES = 16
 WARN_S = 60.0
 """The shortest time between two such warnings."""
 
-GIVEN = resource.getrlimit(resource.RLIMIT_NOFILE)
-"""The soft and the hard limit with which this process began. Programs that use `select` rely on a low one."""
-
 
 def raise_open_files() -> int:
     """Raise this process's soft limit of open files, and return the new limit."""

@@ -25,8 +25,8 @@ from kstore.door.core import Door, Handler
 from kstore.door.lease import Leases
 from kstore.door.watchers import Watcher, Watchers
 from kstore.errors import LeaseNotFound, StoreError
+from kstore.member.pacing import paced
 from kstore.model import Do, KeyValue, RangeQuery, Relation, SortOrder, SortTarget, Target, prefix_end
-from kstore.mvcc.steps import paced
 
 SESSION_TTL_S = 60
 """The time to live of the lease that is granted for a request without one."""

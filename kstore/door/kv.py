@@ -17,10 +17,10 @@ from kstore.door.deferred import Deferred, wide_reads
 from kstore.door.reader import Reader
 from kstore.door.results import Allowance, estimate
 from kstore.errors import ResultTooLarge, StoreError
+from kstore.member.pacing import paced
 from kstore.member.tickets import Respond, answer_of, outcome
 from kstore.model import Do
 from kstore.mvcc import operations
-from kstore.mvcc.steps import paced
 from kstore.wire import pack
 
 SWEEP_POLL_S = 0.02

@@ -12,9 +12,10 @@ from kstore.command import Action, Caller
 from kstore.door.core import Door, Handler
 from kstore.errors import LeaseExists
 from kstore.member.leasekeeper import WITHOUT_KEYS
+from kstore.member.pacing import paced
 from kstore.member.tickets import answer_of, outcome
 from kstore.mvcc.lease import TTL_S_MAX
-from kstore.mvcc.steps import Steps, paced
+from kstore.mvcc.steps import Steps
 from kstore.wire import Op
 
 

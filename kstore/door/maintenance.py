@@ -23,10 +23,11 @@ from kstore.errors import Overloaded, Refused
 from kstore.etcdfile import rows
 from kstore.etcdfile.bolt import Writer
 from kstore.member.backups import BACKUPS_MAX
+from kstore.member.pacing import paced
 from kstore.member.tickets import answer_of
 from kstore.model import NO_END, KeyValue
 from kstore.mvcc.records import Place
-from kstore.mvcc.steps import Steps, paced
+from kstore.mvcc.steps import Steps
 from kstore.mvcc.walk import Moment, Walk
 from kstore.state.transfer import Contents, read_out
 

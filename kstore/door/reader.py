@@ -20,6 +20,7 @@ from kstore.command import Caller
 from kstore.door import translation
 from kstore.door.core import Door
 from kstore.errors import StoreError
+from kstore.member.pacing import finish
 from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
 from kstore.mvcc.reading import UNLIMITED, RangeResult, Reading, Room
@@ -149,7 +150,7 @@ class Reader:
         while True:
             async with self.long_reads:
                 if call.writable:
-                    return await job.finish()
+                    return await finish(job)
             job.close()
             job = Job(plan())
             await call.drain()

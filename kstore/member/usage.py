@@ -13,9 +13,9 @@ import structlog
 from kcore.env import Clock
 from kcore.tasks import start_detached
 from kstore.errors import Overloaded, StoreError
+from kstore.member.pacing import paced
 from kstore.model import prefix_end
 from kstore.mvcc import select
-from kstore.mvcc.steps import paced
 from kstore.mvcc.store import Store
 
 log = structlog.get_logger('kstore.usage')

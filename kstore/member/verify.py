@@ -17,10 +17,10 @@ import structlog
 
 from kcore.tasks import start_detached
 from kstore.errors import Corrupt, Overloaded, StoreError
+from kstore.member.pacing import paced
 from kstore.member.router import Router
 from kstore.member.tickets import Respond, Ticket, Tickets
 from kstore.model import NO_END
-from kstore.mvcc.steps import paced
 from kstore.mvcc.store import Store
 from kstore.replication.node import Node
 from kstore.state.auth import Auth

@@ -6,8 +6,6 @@ The tables may change at every `yield`, so no scan may be open there.
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 from collections.abc import Generator
 from typing import Generic, TypeVar
 
@@ -42,19 +40,8 @@ class Job(Generic[T]):
             return True
         return False
 
-    async def finish(self) -> T:
-        with contextlib.closing(self):
-            while not self.advance():  # noqa: ASYNC110 — this lets other work run, and waits for nothing
-                await asyncio.sleep(0)
-        return self.result
-
     def close(self) -> None:
         self._steps.close()
-
-
-async def paced(steps: Steps[T]) -> T:
-    """Do the work between other work. Short work is done without a pause."""
-    return await Job(steps).finish()
 
 
 def at_once(steps: Steps[T]) -> T:

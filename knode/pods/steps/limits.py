@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from kcore.env import openfiles
 from knode.pods.host import Host
 from knode.pods.resources import IMAGE_RLIMITS, limits_of, oom_score, qos_class, rlimits
 from knode.pods.sizes import size_facts
@@ -22,9 +21,8 @@ class Limits:
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         pod, c = state.pod, container.spec
         self._qos = self._qos or qos_class(pod['spec'])
-        as_started = rlimits(c) | {'RLIMIT_NOFILE': openfiles.GIVEN}  # the agent has raised its own
         spec = replace(
-            spec, rlimits=IMAGE_RLIMITS if spec.root else as_started, limits=limits_of(pod, c, self._host.pod_pids),
+            spec, rlimits=IMAGE_RLIMITS if spec.root else rlimits(c), limits=limits_of(pod, c, self._host.pod_pids),
             oom_score_adj=oom_score(pod, c, self._host.allocatable, self._qos),
             facts=replace(spec.facts, **size_facts(pod['spec'], c)),
         )  # fmt: skip

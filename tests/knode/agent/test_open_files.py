@@ -1,4 +1,4 @@
-"""The agent raises its own limit of open files, and a program of the machine in a pod keeps the one it would have."""
+"""Servers raise a login shell's limit of open files, and a program of the machine in a pod gets the agent's."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
 
 
-async def test_a_stand_in_does_not_inherit_the_raised_limit(tmp_path: Path):
+async def test_a_stand_in_gets_the_raised_limit_of_the_agent(tmp_path: Path):
     world = World(tmp_path, Env.real())
     world.prefix = ['sh', '-c', 'ulimit -Sn 700 && exec "$@"', 'sh']
     try:
@@ -31,9 +31,8 @@ async def test_a_stand_in_does_not_inherit_the_raised_limit(tmp_path: Path):
 
             await until(ended)
             log = await (await client.request('GET', '/api/v1/namespaces/default/pods/p/log')).text()
-        assert log == '700\n'
         for name, process in world.processes.items():
-            assert resource.prlimit(process.pid, resource.RLIMIT_NOFILE)[0] > 700, name
+            assert resource.prlimit(process.pid, resource.RLIMIT_NOFILE)[0] == int(log) > 700, name
     finally:
         await world.close()
         kill_pods(tmp_path / 'n1', world.env)
