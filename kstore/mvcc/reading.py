@@ -9,17 +9,14 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterator
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from kstore.model import KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc import select
 from kstore.mvcc.records import Place, pack_array
 from kstore.mvcc.steps import Steps
-from kstore.mvcc.walk import Moment, Row, Walk, cost_of
+from kstore.mvcc.walk import Moment, Row, Versions, Walk, cost_of
 from kstore.wire import pack, unpack
-
-if TYPE_CHECKING:
-    from kstore.mvcc.store import Store
 
 RANGE_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of key-values in one answer; a longer one is cut there, and the client fetches on at the same revision."""
@@ -65,7 +62,9 @@ class RangeResult(NamedTuple):
 class Reading:
     """One query, whose revision and sort options are known to be valid."""
 
-    def __init__(self, store: Store, query: RangeQuery, moment: Moment, room: Room, *, writing: bool = False) -> None:
+    def __init__(
+        self, store: Versions, query: RangeQuery, moment: Moment, room: Room, *, writing: bool = False
+    ) -> None:
         """`writing` is that of `Walk`."""
         self._store = store
         self._query = query

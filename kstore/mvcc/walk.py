@@ -6,16 +6,13 @@ import heapq
 from collections.abc import Callable, Iterator
 from itertools import islice
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
-from kstore.engine.layers import Table
+from kstore.engine.layers import Engine, Table
 from kstore.model import NO_END, KeyValue
 from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE
 from kstore.mvcc.steps import ROW_BYTES, Steps
 from kstore.wire import unpack
-
-if TYPE_CHECKING:
-    from kstore.mvcc.store import Store
 
 BATCH_ROWS = 256
 """The rows that one scan takes from the tables."""
@@ -23,6 +20,18 @@ _NO_VERSION = bytes(8)
 
 Row = tuple[bytes, bytes]
 """A key, and the packed place of its version."""
+
+
+class Versions(Protocol):
+    """What a read needs of `kstore.mvcc.store.Store`."""
+
+    engine: Engine
+    revision: int
+    remaining: dict[tuple[bytes, bytes | None, int], int]
+
+    def check_retained(self, revision: int) -> None: ...
+
+    def record(self, log_key: bytes) -> bytes: ...
 
 
 class Moment(NamedTuple):
@@ -35,7 +44,9 @@ class Moment(NamedTuple):
 class Walk:
     """The keys of a range, ascending. Hold the moment's revision (see `Store.holding`) while it may pause."""
 
-    def __init__(self, store: Store, key: bytes, end: bytes | None, moment: Moment, *, writing: bool = False) -> None:
+    def __init__(
+        self, store: Versions, key: bytes, end: bytes | None, moment: Moment, *, writing: bool = False
+    ) -> None:
         """`writing`: a transaction has written at the next revision, and has not ended yet."""
         self._store = store
         self._start = key
