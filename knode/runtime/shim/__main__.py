@@ -26,12 +26,14 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
 
 from knode.node.linux import host, userns
-from knode.runtime.shim import kernel, mounts, node_root
+from knode.runtime.shim import interpreter, kernel, mounts, node_root
 from knode.runtime.shim.client import Client, receive
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.core import Shim
 
 REQUEST_BYTES_MAX = 1 << 16
+ENTERED = 'KUBELING_ZYGOTE_ENTERED'
+"""The variable by which the zygote knows that it has started itself anew."""
 SHIM_LOG_FILE = 'shim.log'
 """The file that is created when a shim crashes. A shim writes nothing else to its own streams."""
 
@@ -39,11 +41,11 @@ SHIM_LOG_FILE = 'shim.log'
 def main() -> None:
     sys.dont_write_bytecode = True  # later imports happen in other namespaces
     kept = dict(argument.split('=', 1) for argument in sys.argv[2:])
-    host.close_all_but(int(kept.get('user', -1)), int(kept.get('router', -1)))
-    if kept:
-        _join(kept)
-    elif len(sys.argv) > 1:
-        userns.enter(userns.Ids(sys.argv[1]))
+    if len(sys.argv) > 1 and ENTERED not in os.environ:
+        _enter(kept)
+    host.close_all_but(int(kept.get('router', -1)))
+    if kept:  # the shims keep the pods' router alive (`knode.network.netns.spaces`)
+        os.set_inheritable(int(kept['router']), False)
     control = socket.socket(fileno=os.dup(0))
     null = os.open(os.devnull, os.O_RDWR)
     for number in (0, 1, 2):
@@ -75,13 +77,15 @@ def main() -> None:
             os.close(fd)
 
 
-def _join(kept: dict[str, str]) -> None:
-    """Enter the user namespace of the pods' networks, and keep their router (`knode.network.netns.spaces`)."""
-    user, router = int(kept['user']), int(kept['router'])
-    if user >= 0:
-        kernel.join(user, kernel.CLONE_NEWUSER)
-        os.close(user)
-    os.set_inheritable(router, False)
+def _enter(kept: dict[str, str]) -> None:
+    """Enter the containers' user namespace, and start anew from an interpreter that they cannot change."""
+    if not kept:
+        userns.enter(userns.Ids(sys.argv[1]))
+    elif int(kept['user']) >= 0:
+        kernel.join(int(kept['user']), kernel.CLONE_NEWUSER)
+    if not interpreter.IS_READ_ONLY:
+        with contextlib.suppress(OSError):  # a kernel that refuses these mounts runs no images either
+            interpreter.run_read_only(sys.orig_argv, {**os.environ, ENTERED: '1'})
 
 
 def _namespaces(request: dict[str, Any]) -> int:

@@ -19,12 +19,16 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
-from knode.runtime.shim import adoption, identity, kernel, mounts, own_ids, rootfs
+from knode.runtime.shim import adoption, devices, identity, interpreter, kernel, mounts, own_ids, rootfs
 from knode.runtime.shim.client import RECEIVE_BYTES, receive, send
 from knode.runtime.shim.users import Users
 
 NOT_STARTED = 128
 """Exit code of a container whose process never came to be, as containerd reports it."""
+SYS_PTRACE = 19
+"""With this capability, a path of the container could lead through /proc/PID/root to the files of the shim."""
+MAP_FILES = (21, 40)
+"""SYS_ADMIN and CHECKPOINT_RESTORE, with which a command could be one of our libraries in /proc/self/map_files."""
 
 
 class StartError(Exception):
@@ -96,7 +100,9 @@ def _become(
         _enter_cgroups(spec)
         _limit(spec)
         _arrange_mounts(spec, beside, tty=tty)
-        if spec.get('root'):  # /proc/self/fd must not lead out of the container
+        devices.reopen_null_input()
+        if spec.get('root'):  # no link of /proc may lead out of the container
+            kernel.suspend_capabilities(SYS_PTRACE)
             kernel.close_descriptors(but=(report.fileno(), *users.namespaces.values(), *spec.get('own_ids', ())[:1]))
         _change_directory(str(spec['cwd']))  # as the agent's user: the pod's directory is closed to others
         resolved, descriptors = _take_identity(spec, users, first=beside < 0)
@@ -104,7 +110,7 @@ def _become(
             _end_with(parent)
         send(report, json.dumps([host_pid, resolved, [*descriptors]]).encode(), *descriptors.values())
         defaults = (resolved or spec).get('default_env', {}) | ({'TERM': 'xterm'} if tty else {})
-        _exec(list(spec['argv']), defaults | spec['env'])
+        _exec(list(spec['argv']), defaults | spec['env'], in_image=bool(spec.get('root')))
     except StartError as e:
         _fail(report, str(e))
     except ValueError as e:  # a NUL in an argument or variable
@@ -204,13 +210,17 @@ def _change_directory(cwd: str) -> None:
         raise StartError(f'chdir to cwd ("{cwd}") failed: {_text(e)}') from e
 
 
-def _exec(argv: list[str], env: dict[str, str]) -> None:
+def _exec(argv: list[str], env: dict[str, str], *, in_image: bool) -> None:
     name = argv[0]
     if '/' in name:
         path = name
         _check(path)
     else:
         path = _look_up(name, env.get('PATH', ''))
+    if in_image:
+        kernel.suspend_capabilities(*MAP_FILES)
+        if not interpreter.IS_READ_ONLY and interpreter.leads_out(path):
+            raise StartError(f'exec: "{name}": a link of /proc leads out of the container')
     try:
         os.execve(path, argv, env)  # noqa: S606 — running what the pod says is the purpose
     except OSError as e:

@@ -28,6 +28,7 @@ _MNT_DETACH, _MOUNT_ATTR_IDMAP = 2, 0x100000
 _SOL_SOCKET, _LANDLOCK_SCOPE_ABSTRACT = 1, 1
 _FS_CLOEXEC, _FSCONFIG_SET_FLAG, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 0, 1, 6
 _SECCOMP_SET_MODE_FILTER, _SECCOMP_SPEC_ALLOW, _SECCOMP_NEW_LISTENER = 1, 4, 8
+_CAPABILITIES_V3 = 0x20080522
 _SIGCHLD = int(signal.SIGCHLD)
 
 _MISSING: Any = None
@@ -159,6 +160,16 @@ def create_files_as(number: int) -> None:
     """Set the user and the group that own the caller's new files."""
     for call in ('setfsgid', 'setfsuid'):
         _syscall(NUMBERS[call], number)
+
+
+def suspend_capabilities(*numbers: int) -> None:
+    """Remove capabilities from the effective set. An exec computes that set anew. Raises OSError."""
+    header = _buffer(bytearray(struct.pack('Ii', _CAPABILITIES_V3, 0)))
+    sets = (ctypes.c_uint32 * 6)()  # effective, permitted and inheritable: first the low words, then the high ones
+    _done(_syscall(NUMBERS['capget'], header, sets))
+    for number in numbers:
+        sets[number // 32 * 3] &= ~(1 << number % 32)
+    _done(_syscall(NUMBERS['capset'], header, sets))
 
 
 def attach_tree(tree: int, target: str) -> None:

@@ -2,7 +2,7 @@
 
 A bind mount needs something to be mounted on. Where a mount path does not exist on the host, its deepest existing
 ancestor is covered by a tmpfs that shows the same entries and has room for the missing ones; the host is written to
-only inside a writable volume. Directories, files and the devices of every container are bound from the original; what
+only inside a writable volume. Directories and files are bound from the original, and the usual devices made anew; what
 else there is (a hundred devices in /dev, sockets in /run) leads there by a link, since each mount costs as much as ten
 links. A pod with volumes in memory has one more namespace, its shim's, in which they are mounted: its containers
 inherit them, and they go with its last process.
@@ -17,13 +17,11 @@ import stat
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from knode.runtime.shim import cgroup_view, kernel
+from knode.runtime.shim import cgroup_view, devices, kernel
 from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC, MS_SLAVE
 
 UNDER = '.host'
 """The entry of a covering tmpfs under which the covered directory is mounted."""
-DEVICES = frozenset(('null', 'zero', 'full', 'random', 'urandom', 'tty'))
-"""Devices that are bind-mounted, for programs that follow no link. Not ptmx, which looks for `pts` beside its mount."""
 
 
 class MountError(Exception):
@@ -293,9 +291,13 @@ def _cover(ancestor: str, staging: str) -> int:
         elif entry.is_dir():
             os.mkdir(name)
             kernel.mount(under, name, flags=MS_BIND | MS_REC)
-        elif entry.is_file() or name in DEVICES:
+        elif entry.is_file():
             os.mknod(name, 0o644)
             kernel.mount(under, name, flags=MS_BIND)
+        elif name in devices.USUAL and devices.is_node(node := os.stat(under)):  # some programs follow no link
+            if not devices.make_node(name, node):
+                os.mknod(name, 0o644)
+                kernel.attach_tree(devices.protect(kernel.copy_tree(under)), name)
         elif not _is_console(name):
             os.symlink(under, name)
     os.close(covered)

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import host, userns
-from knode.runtime.shim import kernel
+from knode.runtime.shim import devices, kernel
 from knode.runtime.shim.mounts import MountError
 from knode.runtime.shim.users import READ, Users
 
@@ -82,7 +82,9 @@ def shift_layers(ids: OwnIds, store: str, upper: str) -> str:
 
 def shift_volumes(ids: OwnIds, sources: Sequence[tuple[Mapping[str, Any], int]]) -> None:
     """Shift the ids of detached mounts, and make the pod's root the owner of what the caller creates from now on."""
-    for mount, tree in (source for source in sources if not source[0].get('is_device')):
+    for mount, tree in sources:
+        if mount.get('is_device') or devices.is_usual(os.fstat(tree)):
+            continue
         try:
             kernel.shift_ids(tree, ids.namespace)
         except OSError as e:

@@ -14,9 +14,9 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from knode.runtime.shim import cgroup_view, kernel, mounts, own_ids
-from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY, MS_REC
-from knode.runtime.shim.mounts import DEVICES, MountError
+from knode.runtime.shim import cgroup_view, devices, kernel, mounts, own_ids
+from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY
+from knode.runtime.shim.mounts import MountError
 
 INERT = MS_NOSUID | MS_NODEV | MS_NOEXEC
 LINKS = {
@@ -52,8 +52,12 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
     view = spec.get('cgroup_view')
     system = [*_sysfs(writable=privileged, own_groups=bool(view)), *cgroup_view.trees(view, spec['env'])]
-    devices = list(_devices(tty=tty, privileged=privileged))
-    volumes = sorted((_volume(m, tree, privileged=privileged) for m, tree in sources), key=lambda v: len(v.target))
+    nodes = devices.OwnNodes(root['work'], shifted.first if shifted else 0)
+    in_dev = list(_devices(nodes, tty=tty, privileged=privileged))
+    volumes = [_volume(m, tree, nodes, privileged=privileged) for m, tree in sources]
+    volumes.sort(key=lambda volume: len(volume.target))
+    masked = not (privileged or spec.get('unmasked'))
+    of_kernel = _kernel_files() if not shifted and devices.root_may_change(os.stat('/proc')) else READ_ONLY
     sysctls = [Tree(kernel.copy_tree(file), path) for path, file in root.get('sysctls', {}).items()]
     in_proc = [*filter(_may_cover_proc, volumes), *cgroup_view.controller_list(view), *sysctls]
     volumes = [tree for tree in volumes if tree not in in_proc]
@@ -64,7 +68,7 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     _pivot(root['upper'])
     for path in root['volumes']:
         _make_directory(path)
-    _make_dev(devices, 0 if privileged else MS_NODEV)
+    _make_dev(in_dev, 0 if privileged else MS_NODEV)
     for fd, target in system:
         kernel.attach_tree(fd, target)
     if spec['read_only_root']:
@@ -76,10 +80,12 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
         if mounts.is_sealed_last(mount):
             kernel.restrict(source, MS_RDONLY, recursive=False)
     kernel.attach_tree(proc, '/proc')  # last, because its magic links lead to whatever a process has open
+    if masked:
+        _make_read_only(of_kernel)
     for fd, target in in_proc:
         if os.access(target, os.F_OK):
             kernel.attach_tree(fd, target)
-    if not (privileged or spec.get('unmasked')):
+    if masked:
         _mask()
     if spec['read_only_root']:
         kernel.set_read_only('/', value=True, recursive=False)
@@ -98,24 +104,32 @@ def _sysfs(*, writable: bool, own_groups: bool) -> list[tuple[int, str]]:
         return [(kernel.restrict(kernel.copy_tree('/sys'), MS_RDONLY, recursive=True), '/sys')]
 
 
-def _devices(*, tty: bool, privileged: bool) -> Iterator[Tree]:
-    names = {e.name for e in os.scandir('/dev') if not e.is_symlink()} - NOT_OF_HOST if privileged else DEVICES
-    for name in names:
-        yield Tree(kernel.copy_tree(f'/dev/{name}'), f'/dev/{name}')
-    if tty:
+def _devices(nodes: devices.OwnNodes, *, tty: bool, privileged: bool) -> Iterator[Tree]:
+    paths = _all_devices() if privileged else [f'/dev/{name}' for name in devices.USUAL]
+    for path in paths:
+        tree = kernel.copy_tree(path)
+        yield Tree(nodes.instead_of(tree) if devices.is_node(os.fstat(tree)) else tree, path)
+    if tty:  # this terminal was made for the container, and ends with it
         yield Tree(kernel.copy_tree(os.ttyname(0)), CONSOLE)
 
 
-def _volume(mount: Mapping[str, Any], tree: int, *, privileged: bool) -> Tree:
+def _all_devices() -> Iterator[str]:
+    """The entries of the machine's /dev. Each directory is followed by the nodes in it."""
+    for entry in os.scandir('/dev'):
+        if not entry.is_symlink() and entry.name not in NOT_OF_HOST:
+            yield entry.path
+            if entry.is_dir():
+                yield from devices.nodes_below(entry.path)
+
+
+def _volume(mount: Mapping[str, Any], tree: int, nodes: devices.OwnNodes, *, privileged: bool) -> Tree:
     """A volume's mount, with nodev unless privileged: root may create device nodes, and nothing else blocks them."""
-    if not (privileged or mount.get('is_device')) and not _is_usual_device(os.fstat(tree)):
+    source = os.fstat(tree)
+    if devices.is_usual(source) or (mount.get('is_device') and devices.is_node(source)):
+        tree = nodes.instead_of(tree)
+    elif not (privileged or mount.get('is_device')):
         kernel.restrict(tree, MS_NODEV, recursive=True)
     return Tree(tree, os.path.normpath('/' + mount['target'].lstrip('/')))
-
-
-def _is_usual_device(found: os.stat_result) -> bool:
-    """Whether every container has this device anyway. Charts mount /dev/null over a file, and urandom over random."""
-    return stat.S_ISCHR(found.st_mode) and found.st_rdev in {os.stat(f'/dev/{name}').st_rdev for name in DEVICES}
 
 
 def _may_cover_proc(tree: Tree) -> bool:
@@ -164,11 +178,12 @@ def _make_directory(path: str) -> None:
         os.makedirs(os.path.realpath(path))
 
 
-def _make_dev(devices: Sequence[Tree], flags: int) -> None:
+def _make_dev(trees: Sequence[Tree], flags: int) -> None:
     kernel.mount('tmpfs', '/dev', 'tmpfs', MS_NOSUID | flags, 'mode=755,size=65536k')
-    for device in devices:
-        _make_like(device.fd, device.target)
-        kernel.attach_tree(*device)
+    for tree in trees:
+        if not os.access(tree.target, os.F_OK):
+            _make_like(tree.fd, tree.target)
+        kernel.attach_tree(*tree)
     for name, target in LINKS.items():
         os.symlink(target, f'/dev/{name}')
     os.mkdir('/dev/pts')
@@ -205,10 +220,18 @@ def _attach(tree: Tree) -> None:
     kernel.attach_tree(tree.fd, target)
 
 
+def _kernel_files() -> list[str]:
+    """The entries of /proc that belong to no process. Root's `chmod` of one would show on the machine."""
+    return [entry.path for entry in os.scandir('/proc') if not (entry.name.isdecimal() or entry.is_symlink())]
+
+
+def _make_read_only(paths: Sequence[str]) -> None:
+    for path in paths:
+        if os.access(path, os.F_OK):
+            kernel.attach_tree(kernel.restrict(kernel.copy_tree(path), MS_RDONLY, recursive=True), path)
+
+
 def _mask() -> None:
-    for path in READ_ONLY:
-        kernel.mount(path, path, flags=MS_BIND | MS_REC)
-        kernel.set_read_only(path, value=True, recursive=True)
     for path in MASKED:
         if os.path.isdir(path):
             kernel.mount('tmpfs', path, 'tmpfs', MS_RDONLY)
