@@ -18,6 +18,7 @@ import structlog
 from kcore.env import Env
 from kcore.tasks import start_detached
 from knode.images import catalogue
+from knode.images.arrivals import Arrivals
 from knode.images.catalogue import NAMED, Image
 from knode.images.environments import ID_PREFIX, SCHEME, Capabilities, Environments
 from knode.images.reference import parse
@@ -106,6 +107,7 @@ class ImageStore:
         self._env, self._sources, self.directory = env, sources, shared or root
         self.environments = Environments(env, root, self.directory / 'environments')
         self.registry = registry
+        self.arrivals = Arrivals(self._offer)
         self._turns = asyncio.Semaphore(at_once or 1_000_000)
         self._pulls: dict[Pull, tuple[str, Secrets, bool, Capabilities]] = {}
         self._used: dict[str, float] = {}
@@ -128,6 +130,7 @@ class ImageStore:
         return self.registry.refusal
 
     async def close(self) -> None:
+        await self.arrivals.close()
         if tasks := [pull.task for pull in self._pulls]:
             for task in tasks:
                 task.cancel()
@@ -151,6 +154,16 @@ class ImageStore:
         others = f', host:/path, py://module:function or one of {", ".join(sorted(NAMED))}' if stand_in else ''
         remedy = f'use `kctl image load`{others}'
         raise ImageError(f'image "{reference}" not found: this node asks no registry (--image-sources); {remedy}')
+
+    def _offer(self, reference: str) -> str:
+        """What the node and the cluster's own registry have under this name, as a text to compare."""
+        try:
+            hosted = self.registry.hosted(parse(reference)) if self.registry and self.is_hosted(reference) else None
+            pushed = hosted.pushed(parse(reference)) if hosted else ''
+            image = self.find(reference, stand_in=False)
+        except (ImageError, OSError):  # the pod's own attempt reports it
+            return ''
+        return pushed + (image.id if image else '')
 
     async def verify(self, reference: str) -> str:
         """Check the image's files before `find`; see `RegistryImages.verify`. Raises ImageError, OSError."""

@@ -1,7 +1,8 @@
 """Image pulls of one pod, for its containers and its `image` volumes: pull policies, events and back-off.
 
-A failed pull shows ErrImagePull first, then ImagePullBackOff until the next try. The image of a volume is resolved once
-for all containers. An image that was pulled with the Secret of a pod counts as missing for pods without that login.
+A failed pull shows ErrImagePull first, then ImagePullBackOff until the next try, or until the image arrives in another
+way. The image of a volume is resolved once for all containers.
+An image that was pulled with the Secret of a pod counts as missing for pods without that login.
 Source: pkg/kubelet/images/image_manager.go, KEP-2535, KEP-4639.
 """
 
@@ -18,6 +19,7 @@ from kcore.backoff import Backoff
 from kcore.contracts.programs import is_machine_program
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj
+from knode.images.arrivals import Waiter
 from knode.images.catalogue import Image
 from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
@@ -69,6 +71,9 @@ class Pulls:
         self._under_way: dict[tuple[str, str], Pull] = {}
         self._report_at: dict[tuple[str, str], float] = {}
         """The duration at which each pull emits its next progress event."""
+        self._offered: dict[str, str] = {}
+        """What the node had under the image's name when each container or volume last tried to get it."""
+        self._waiters: dict[str, Waiter] = {}
         self._of_volumes: dict[str, Image] = {}
         self.seconds = 0.0
         """Total duration of the pod's pulls."""
@@ -80,6 +85,8 @@ class Pulls:
         for key in [key for key in self._under_way if user in {None, key[0]}]:
             self._under_way.pop(key).release()
             del self._report_at[key]
+        for name in [name for name in self._waiters if user in {None, name}]:
+            self._host.images.arrivals.remove(self._waiters.pop(name))
 
     async def images(self, action: Start) -> tuple[Image, dict[str, Image]] | Wait:
         """The container's image and those of its volumes by name, or why the container has to wait."""
@@ -98,6 +105,20 @@ class Pulls:
         return found if isinstance(found, Wait) else (found, {name: self._of_volumes[name] for name in volumes})
 
     async def _get(self, wish: _Wish) -> Image | Wait:
+        """The image, or why it is missing. Its arrival then ends the wait and the back-off."""
+        arrivals, reference = self._host.images.arrivals, wish.source['image']
+        if wish.key not in self._under_way:
+            offer = arrivals.offer(reference)
+            if offer != self._offered.get(wish.user):
+                self._failed.pop(wish.key, None)
+            self._offered[wish.user] = offer
+        found = await self._try(wish)
+        if isinstance(found, Wait) and wish.key not in self._under_way:
+            self._waiters[wish.user] = Waiter(reference, self._offered[wish.user], partial(self._wake, wish))
+            arrivals.add(self._waiters[wish.user])
+        return found
+
+    async def _try(self, wish: _Wish) -> Image | Wait:
         key, say, reference, policy = wish.key, wish.say, wish.source['image'], wish.source.get('imagePullPolicy')
         if wish.is_volume and (damage := await self._host.images.verify(reference)):
             say('Warning', 'ImageDamaged', damage)

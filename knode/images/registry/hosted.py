@@ -97,9 +97,13 @@ class Hosted:
         self.hosts = frozenset(f'{host}:{one}' for host in ('localhost', '127.0.0.1', '[::1]') for one in ports)
         """The registry's names in image references."""
 
+    def pushed(self, reference: Reference) -> str:
+        """The digest of the registry's image of this name; empty if it has none. Raises OSError."""
+        return self._files.digest(reference.repository, reference.target)
+
     def has_other(self, reference: Reference, stored: StoredImage | None) -> bool:
         """Whether the registry has an image of this name that is not the node's `stored`. Raises OSError."""
-        digest = self._files.digest(reference.repository, reference.target)
+        digest = self.pushed(reference)
         return bool(digest) and (stored is None or f'{reference.name}@{digest}' not in stored.digests)
 
     async def install(

@@ -1,0 +1,50 @@
+"""Tells pods that wait for an image when the node may have got it.
+
+It polls, and only while a pod waits: a push to the cluster's registry is written by another process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from kcore.tasks import start_detached, stop
+
+PERIOD_S = 0.25
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Waiter:
+    reference: str
+    seen: str
+    """What the node offered under that name when the pod last tried."""
+    wake: Callable[[], None]
+
+
+class Arrivals:
+    def __init__(self, offer: Callable[[str], str]) -> None:
+        """offer: returns a text that changes whenever an image of that name arrives."""
+        self.offer = offer
+        self._waiters: dict[Waiter, None] = {}
+        self._task: asyncio.Task[None] | None = None
+
+    def add(self, waiter: Waiter) -> None:
+        """Wake the waiter once, when the offer differs from what it has seen."""
+        self._waiters[waiter] = None
+        if self._task is None or self._task.done():
+            self._task = start_detached('image arrivals', self._poll())
+
+    def remove(self, waiter: Waiter) -> None:
+        self._waiters.pop(waiter, None)
+
+    async def close(self) -> None:
+        await stop(self._task)
+
+    async def _poll(self) -> None:
+        while self._waiters:
+            await asyncio.sleep(PERIOD_S)
+            offers = {name: self.offer(name) for name in {waiter.reference for waiter in self._waiters}}
+            for waiter in [waiter for waiter in self._waiters if offers[waiter.reference] != waiter.seen]:
+                self.remove(waiter)
+                waiter.wake()

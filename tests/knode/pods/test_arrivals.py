@@ -1,0 +1,82 @@
+"""A pod that waits for an image starts when the image arrives, and not when its back-off ends."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from kctl.testing.rig import VirtualNode
+from knode.images.catalogue import Image
+from knode.node.errors import ImageError
+
+NAME = 'localhost:5001/app:1'
+
+
+class Images:
+    """A node's images and the cluster's own registry. Pulls succeed only for what was pushed there."""
+
+    refusal = ''
+
+    def __init__(self, *, has_registry):
+        self._has_registry = has_registry
+        self.image = None
+        self.digest = ''
+        self.pulls = 0
+
+    def find(self, reference):
+        return self.image
+
+    async def verify(self, reference):
+        return ''
+
+    def is_incomplete(self, reference):
+        return False
+
+    def hosted(self, reference):
+        return self if self._has_registry else None
+
+    def pushed(self, reference):
+        return self.digest
+
+    def lacks_pushed(self, reference):
+        return bool(self.digest) and self.image is None
+
+    async def pull(self, reference, keyring, progress):
+        self.pulls += 1
+        if not self.digest:
+            raise ImageError('not found')
+        self.load()
+        return self.image
+
+    def load(self):
+        self.image = Image(NAME, 'sha256:1', ('x',))
+
+    def push(self):
+        self.digest = 'sha256:2'
+
+
+@pytest.mark.parametrize(
+    ('way', 'policy', 'source'),
+    [
+        ('load', 'IfNotPresent', 'registry'),
+        ('load', 'IfNotPresent', 'catalogue'),
+        ('load', 'Never', 'registry'),
+        ('push', 'IfNotPresent', 'catalogue'),
+        ('push', 'Always', 'registry'),
+    ],
+)
+def test_a_pod_starts_as_soon_as_its_image_has_arrived(tmp_path, way, policy, source):
+    images = Images(has_registry=way == 'push')
+    node = VirtualNode(tmp_path, registry=images, sources=(source,))
+
+    async def script():
+        node.create('p', containers=[{'name': 'c', 'image': NAME, 'imagePullPolicy': policy}])
+        await asyncio.sleep(75)
+        assert images.pulls <= 4, 'the back-off holds while nothing arrives'
+        getattr(images, way)()
+        await asyncio.sleep(1)
+        state = node.status('p')['containerStatuses'][0]['state']
+        assert 'running' in state, state
+
+    node.run(script)
