@@ -158,6 +158,11 @@ def check(layout: Layout) -> None:
     for mount in map(nodemounts.parse, layout.mounts):
         if not os.path.exists(mount.machine):
             raise ClusterError(f"--mount: {mount.machine} does not exist; create it, or drop all with --mount ''.")
+    if layout.mounts:
+        from knode.runtime.node_root import misfit  # noqa: PLC0415 — slow to import, and few clusters have mounts
+
+        if why := misfit([nodemounts.parse(text) for text in layout.mounts]):
+            raise ClusterError(f'--mount: {why}.')
     targets: dict[tuple[str, int, str], int] = {}
     for ip, port, target, protocol in map(Published.parse, layout.published):
         if targets.setdefault((ip, port, protocol), target) != target:

@@ -9,11 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import glob
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
+
+import structlog
 
 from kcore.contracts import nodemounts
 from kcore.env import Env
@@ -23,6 +26,8 @@ from knode.node.linux import host
 from knode.runtime.shim.contract import NODE_ROOT_FD
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import ShimConnection
+
+log = structlog.get_logger('knode.node_root')
 
 Ask = Callable[[dict[str, Any], int], Awaitable[tuple[ShimConnection, Any]]]
 """Runs an errand in a mount namespace, or -1 for none. The errand's process lives until the connection is closed."""
@@ -45,6 +50,27 @@ READ_ONLY = (
     '/usr/sbin', '/usr/share/ca-certificates', '/usr/share/zoneinfo', '/usr/src',
 )  # fmt: skip
 """What a node shows of the machine, where that has it. The programs are for `kubectl debug node` and `chroot /host`."""
+
+
+def _shown() -> list[str]:
+    return [path for pattern in READ_ONLY for path in glob.glob(pattern) if os.path.exists(path)]
+
+
+def misfit(mounts: Sequence[nodemounts.NodeMount]) -> str:
+    """Why one of these mounts cannot work, as far as the machine's files tell; empty if they all can."""
+    sources = {path: path for path in (*OF_KERNEL, *_shown())}
+    for mount in sorted(mounts, key=lambda mount: len(mount.node)):
+        is_directory = os.path.isdir(mount.machine)
+        node = Path(mount.node)
+        fits = is_directory or not any(Path(own).is_relative_to(node) for own in DIRECTORIES)
+        if outer := next((path for path in (node, *node.parents) if str(path) in sources), None):
+            covered = sources[str(outer)] / node.relative_to(outer)
+            there = next(path for path in (covered, *covered.parents) if os.path.exists(path))
+            fits &= there.is_dir() == (is_directory or there != covered)
+        if not fits:
+            return f'{mount.machine} cannot be mounted at {node}: a file and a directory cannot cover each other'
+        sources[mount.node] = mount.machine
+    return ''
 
 
 class Opened(NamedTuple):
@@ -72,6 +98,8 @@ class NodeRoot:
         self._machine_id, self._logs = machine_id, logs
         self._furnishing = asyncio.Lock()
         self._furnished = False
+        self._failed: dict[str, str] = {}
+        """What is wrong with each target whose mount has failed."""
         if env.disk.exists(self.directory):
             self.used.set()
 
@@ -94,6 +122,9 @@ class NodeRoot:
     async def open(self, path: str, missing: Missing = '') -> AsyncIterator[Opened]:
         """Open a path of the node. missing: what to create if it does not exist. Raises OSError, ShimError."""
         await self.prepare()
+        for target, problem in self._failed.items():
+            if Path(path).is_relative_to(target):
+                raise OSError(errno.EIO, problem, path)
         async with self._errand({'open': path, 'missing': missing}) as answer:
             fd = os.open(f'/proc/{answer["pid"]}/fd/{answer["fd"]}', os.O_PATH | os.O_CLOEXEC)
         try:
@@ -120,8 +151,14 @@ class NodeRoot:
             self._env.disk.mkdir(self.directory, 0o755)
             if self.namespace < 0:
                 self.namespace = self._kept_by_shims()
-            async with self._errand({'furniture': self._furniture()}) as answer:
+            furniture = self._furniture()
+            async with self._errand({'furniture': furniture}) as answer:
                 namespace = os.open(f'/proc/{answer["pid"]}/ns/mnt', os.O_RDONLY | os.O_CLOEXEC)
+            self._failed.clear()
+            for source, target, _ in furniture['mounts']:
+                if why := answer['failed'].get(target):
+                    log.warning('mount failed', source=source, target=target, err=why)
+                    self._failed[target] = f'the mount of {source} at {target} has failed: {why}'
             self.close()
             self.namespace, self._furnished = namespace, True
             self.used.set()
@@ -156,10 +193,9 @@ class NodeRoot:
 
     def _furniture(self) -> dict[str, Any]:
         name = self._config.name
-        shown = [path for pattern in READ_ONLY for path in glob.glob(pattern) if os.path.exists(path)]
         mounts = [
             *((path, path, False) for path in OF_KERNEL),
-            *((path, path, True) for path in shown),
+            *((path, path, True) for path in _shown()),
             (str(self._logs / 'pods'), '/var/log/pods', True),  # the agent and the shims follow its paths
             (str(self._logs / 'containers'), '/var/log/containers', False),
             *(tuple(mount) for mount in sorted(self._mounts, key=lambda mount: len(mount.node))),

@@ -119,7 +119,7 @@ def mount_all(
         if directory or not is_key(target):
             there, missing = _find(target)
             if missing and os.stat(there).st_dev not in covers and not _is_in_writable_volume(there, mounted):
-                covers.add(_cover(there, staging))
+                covers.add(cover(there, staging))
             target = _make_room(there, missing, directory)
         kernel.attach_tree(trees[n], target)
         os.close(trees[n])
@@ -270,7 +270,7 @@ def _make_room(there: str, missing: Sequence[str], directory: bool) -> str:
     return here
 
 
-def _cover(ancestor: str, staging: str) -> int:
+def cover(ancestor: str, staging: str) -> int:
     """Cover a directory with a tmpfs that shows the same entries, and return the cover's device number."""
     covered = os.open(ancestor, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     mode = os.fstat(covered).st_mode & 0o7777

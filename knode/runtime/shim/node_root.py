@@ -20,7 +20,7 @@ from knode.node.linux import host
 from knode.runtime.shim import kernel
 from knode.runtime.shim.contract import NODE_ROOT_FD
 from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_SHARED, MS_SLAVE
-from knode.runtime.shim.mounts import open_within
+from knode.runtime.shim.mounts import UNDER, cover, open_within
 
 
 def enter(namespace: int) -> None:
@@ -37,8 +37,8 @@ def run(errand: Mapping[str, Any], namespace: int) -> dict[str, Any]:
     """
     try:
         if 'furniture' in errand:
-            _furnish(errand['root'], errand['furniture'], namespace)
-            return {'pid': os.getpid()}
+            failed = _furnish(errand['root'], errand['furniture'], namespace)
+            return {'pid': os.getpid(), 'failed': failed}
         enter(namespace)
         _confine(errand['root'])
         if 'remove' in errand:
@@ -70,13 +70,21 @@ def _make(path: str, missing: str) -> str:
     return path
 
 
-def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> None:
-    """Add what the root lacks. A new namespace is made if none is given, or if it belongs to another user namespace."""
+def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> dict[str, str]:
+    """Add what the root lacks. A new namespace is made if none is given, or if it belongs to another user namespace.
+
+    A mount that fails leaves the others alone. Returns the reason for each such target.
+    """
     new = not _entered(namespace)
     if new:
         kernel.unshare(kernel.CLONE_NEWNS)
         kernel.mount('none', '/', flags=MS_REC | MS_SLAVE)
-    trees = [(kernel.copy_tree(source), target, read_only) for source, target, read_only in furniture['mounts']]
+    trees, failed = [], {}
+    for source, target, read_only in furniture['mounts']:
+        try:
+            trees.append((kernel.copy_tree(source), target, read_only))
+        except OSError as e:
+            failed[target] = str(e.strerror)
     if new:
         kernel.mount(root, root, flags=MS_BIND)
     _confine(root)
@@ -84,8 +92,12 @@ def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> None:
         _make_files(furniture)
     for n, (tree, target, read_only) in enumerate(trees, 1):
         if not any(f'{target}/'.startswith(f'{later}/') for _, later, _ in trees[n:]):  # else that one covers it
-            _attach(tree, target, read_only=read_only)
+            try:
+                _attach(tree, target, read_only=read_only)
+            except OSError as e:
+                failed[target] = str(e.strerror)
     kernel.mount('none', '/', flags=MS_REC | MS_SHARED)
+    return failed
 
 
 def _make_files(furniture: Mapping[str, Any]) -> None:
@@ -112,8 +124,32 @@ def _entered(namespace: int) -> bool:
 
 def _attach(tree: int, target: str, *, read_only: bool) -> None:
     source = os.fstat(tree)
-    _make(os.path.dirname(target), 'directory')
-    target = _make(target, 'directory' if stat.S_ISDIR(source.st_mode) else 'file')
-    if not os.path.samestat(source, os.stat(target)):
+    is_directory = stat.S_ISDIR(source.st_mode)
+    target = _make_mount_point(target, 'directory' if is_directory else 'file')
+    if os.path.isdir(target) != is_directory:
+        raise OSError(errno.ENOTDIR, 'a file and a directory cannot cover each other')
+    shown = f'{target}/{UNDER}' if _is_covered(target) else target
+    if not os.path.samestat(source, os.stat(shown)):
         kernel.set_propagation(tree, MS_SLAVE)  # it may contain the root itself
         kernel.attach_tree(kernel.restrict(tree, MS_RDONLY, recursive=True) if read_only else tree, target)
+
+
+def _make_mount_point(target: str, missing: str) -> str:
+    """Like `_make`. A directory of the machine that cannot be written is first covered by a copy of its entries."""
+    target = there = os.path.realpath(target)
+    while not os.path.lexists(there):
+        there = os.path.dirname(there)
+    if there == target:
+        return target
+    with contextlib.ExitStack() as stack:
+        if os.path.isdir(there) and not os.access(there, os.W_OK):
+            if not _is_covered(there):
+                cover(there, '')
+            kernel.set_read_only(there, value=False, recursive=False)
+            stack.callback(kernel.set_read_only, there, value=True, recursive=False)
+        _make(os.path.dirname(target), 'directory')
+        return _make(target, missing)
+
+
+def _is_covered(directory: str) -> bool:
+    return os.path.ismount(f'{directory}/{UNDER}')

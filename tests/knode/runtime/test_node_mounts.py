@@ -1,0 +1,63 @@
+"""Mounts of the machine's files in a node's root directory."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+
+import pytest
+
+from kcore.contracts.nodemounts import NodeMount
+from knode.node.config import NodeConfig
+from knode.node.linux import userns
+from knode.runtime import node_root
+from knode.runtime.zygote import Zygote
+
+pytestmark = pytest.mark.needs('userns')
+
+
+@pytest.fixture
+async def root(env, tmp_path):
+    for name in ('src', 'logs/pods', 'logs/containers'):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / 'corp.crt').write_text('corp')
+    mounts = (
+        f'{tmp_path}/corp.crt:/usr/share/zoneinfo/corp.pem', f'{tmp_path}/corp.crt:/usr/sbin/new/deep/corp.pem',
+        f'{tmp_path}/src:/src:ro', f'{tmp_path}/corp.crt:/src/one', f'{tmp_path}/corp.crt:/src/two',
+        f'{tmp_path}/src:/etc/passwd',
+    )  # fmt: skip
+    config = NodeConfig(
+        name='n', kubeconfig='/dev/null', data_dir=tmp_path / 'node', pod_network='private', node_mounts=mounts
+    )
+    zygote = Zygote(env)
+    zygote.ids = userns.available()
+    made = node_root.NodeRoot(config, env, zygote.errand, machine_id='1', logs=tmp_path / 'logs')
+    with contextlib.closing(made):
+        yield made
+    await zygote.close()
+
+
+async def test_a_mount_works_inside_a_read_only_directory_of_the_machine(root, tmp_path):
+    for path in ('/usr/share/zoneinfo/corp.pem', '/usr/sbin/new/deep/corp.pem', '/src/one', '/src/two'):
+        async with root.open(path) as found:
+            assert Path(found.pinned).read_text() == 'corp'
+    async with root.open('/usr/sbin') as found:
+        assert set(os.listdir('/usr/sbin')) < set(os.listdir(found.pinned))
+    with pytest.raises(OSError, match='Read-only file system'):
+        await root.make_directory('/src/three')
+    assert os.listdir(tmp_path / 'src') == []
+
+
+async def test_a_mount_that_cannot_work_fails_alone_and_is_named(root, tmp_path):
+    await root.make_directory('/var/lib/other')
+    with pytest.raises(OSError, match=f'the mount of {tmp_path}/src at /etc/passwd has failed'):
+        await root.make_directory('/etc/passwd/below')
+
+
+def test_a_mount_of_the_wrong_type_is_known_before_the_start(tmp_path):
+    (file := tmp_path / 'file').touch()
+    outer = NodeMount(str(tmp_path), '/src')
+    assert node_root.misfit([outer, NodeMount(str(file), '/src/file'), NodeMount(str(file), '/usr/sbin/new')]) == ''
+    for machine, node in ((tmp_path, '/src/file'), (file, '/src/file/below'), (file, '/usr/sbin'), (file, '/home')):
+        assert f'{machine} cannot be mounted at {node}' in node_root.misfit([outer, NodeMount(str(machine), node)])
