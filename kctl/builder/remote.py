@@ -31,7 +31,7 @@ from kctl.builder.platforms import Platform
 from kctl.builder.progress import Progress
 from knode.images.reference import Reference
 from knode.images.registry import manifests
-from knode.images.registry.client import CONNECT_S, SILENCE_S, USER_AGENT, Repository, Web
+from knode.images.registry.client import CONNECT_S, PULL_DENIED, SILENCE_S, USER_AGENT, Repository, Web
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.download import CHUNK_BYTES, download
 from knode.images.registry.hosts import Endpoint, Hosts
@@ -71,12 +71,14 @@ class Remote:
             add_routes(http.connector, None)
             yield Web(self.cache.env, self.hosts, http)
 
-    async def _repositories(self, web: Web, endpoint: Endpoint, name: Reference) -> list[Repository]:
+    async def _repositories(
+        self, web: Web, endpoint: Endpoint, name: Reference, *, pushing: bool = False
+    ) -> list[Repository]:
         """The repository at an endpoint, once for each login that may fit."""
         directory = Path(os.environ.get('DOCKER_CONFIG') or Path.home() / '.docker')
         keyring = await docker_logins(web.env, directory, [endpoint.host])
         logins = keyring.logins(f'{endpoint.host}/{name.repository}') or (None,)
-        return [Repository(web, endpoint, name.repository, login, keyring) for login in logins]
+        return [Repository(web, endpoint, name.repository, login, keyring, pushing=pushing) for login in logins]
 
     def _endpoints(self, name: Reference) -> tuple[Endpoint, ...]:
         try:
@@ -148,18 +150,28 @@ class Remote:
         blobs = [(layer.digest, layer.size) for layer in image.layers] + [images.store(self.cache, [image.config_text])]
         text = images.manifest(self.cache, image)
         async with self._web() as web:
-            repository = (await self._repositories(web, self._endpoints(name)[-1], name))[0]
-            try:
-                for count, (digest, size) in enumerate(blobs, 1):
-                    self.progress.note(f'blob {count} of {len(blobs)}')
-                    await self._upload(repository, digest, size)
-                headers = {'Content-Type': manifests.MANIFESTS[0]}
-                (await repository.request('PUT', f'manifests/{name.tag}', headers, lambda: text)).release()
-            except (RegistryRefused, RegistryUnreachable) as e:
-                denied = getattr(e, 'status', 0) == 401
-                why = f"access denied; Docker's config.json needs a valid login for {name.host}" if denied else e
-                raise BuildError(f'{name} cannot be pushed: {why}') from e
-        return manifests.digest_of(text)
+            for repository in await self._repositories(web, self._endpoints(name)[-1], name, pushing=True):
+                try:
+                    await self._push(repository, blobs, name.tag, text)
+                except RegistryRefused as e:
+                    why = str(e)
+                    if e.status == 401:
+                        why = why.replace(PULL_DENIED, f'access denied; it needs a valid login for {name.host}')
+                    elif e.status != 403:
+                        break
+                except RegistryUnreachable as e:
+                    why = str(e)
+                    break
+                else:
+                    return manifests.digest_of(text)
+        raise BuildError(f'{name} cannot be pushed: {why}')
+
+    async def _push(self, repository: Repository, blobs: list[tuple[str, int]], tag: str, manifest: bytes) -> None:
+        for count, (digest, size) in enumerate(blobs, 1):
+            self.progress.note(f'blob {count} of {len(blobs)}')
+            await self._upload(repository, digest, size)
+        headers = {'Content-Type': manifests.MANIFESTS[0]}
+        (await repository.request('PUT', f'manifests/{tag}', headers, lambda: manifest)).release()
 
     def _compressed(self, layer: Layer) -> Layer:
         if layer.digest != layer.diff_id:

@@ -21,7 +21,7 @@ def image_options(command: Command) -> Command:
     options = (
         click.option(
             '--insecure-registry', 'insecure_registries', metavar='HOST[:PORT]', multiple=True,
-            callback=_matching(_HOST), help='A registry that uses plain HTTP; may be repeated.',
+            callback=_matching(_HOST), help='A registry with any certificate or no TLS; may be repeated.',
         ),
         click.option(
             '--registry-mirror', 'registry_mirrors', metavar='[REGISTRY=]URL', multiple=True,

@@ -75,7 +75,9 @@ DOCKER_ONLY: Callable[[Any], Any] = together(
 @click.option('--no-cache-filter', multiple=True, callback=listed, metavar='STAGE', help='The same for these stages.')
 @click.option('--pull', is_flag=True, help='Take base images from their registries only.')
 @click.option('--registry-mirror', multiple=True, metavar='[REGISTRY=]URL', help='A mirror to try first.')
-@click.option('--insecure-registry', multiple=True, metavar='HOST[:PORT]', help='A registry that uses plain HTTP.')
+@click.option(
+    '--insecure-registry', multiple=True, metavar='HOST[:PORT]', help='A registry with any certificate or no TLS.'
+)
 @click.option(
     '-o', '--output', multiple=True, metavar='type=TYPE,dest=PATH',
     help='Write the image (oci, docker) or its files (local, tar); dest may be -; may be repeated.',

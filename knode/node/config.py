@@ -148,7 +148,7 @@ class NodeConfig(Config):
         description='Mirrors to try before a registry: docker.io=https://a https://b,ghcr.io=https://c.',
     )
     insecure_registries: tuple[str, ...] = Field(
-        (), description='HOST[:PORT] of registries without TLS. Registries on this machine need no entry.'
+        (), description='HOST[:PORT] of registries with any certificate or no TLS. Local ones without TLS need none.'
     )
     registry_port: int = Field(
         0, ge=0, le=65535, description="Port of the cluster's own registry, whose images are read from --image-dir."

@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import errno
 import ipaddress
+import ssl
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import aiohttp
 import orjson
@@ -19,11 +20,12 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.http import TooLarge, read_all, read_prefix
-from knode.images.registry.hosts import Endpoint, Hosts, is_local
-from knode.images.registry.keyring import TOKEN_USER, Keyring, Login
+from knode.images.registry import certificates
+from knode.images.registry.hosts import Endpoint, Hosts, host_of, is_local
+from knode.images.registry.keyring import BEARER_USER, TOKEN_USER, Keyring, Login
 from knode.images.registry.manifests import ACCEPTED, MANIFEST_BYTES_MAX
 from knode.images.registry.proxies import SOCKS, proxy_of
-from knode.images.registry.tokens import Challenge, basic, challenges
+from knode.images.registry.tokens import Challenge, basic, challenges, grant, scopes
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 log = structlog.get_logger('knode.images')
@@ -36,11 +38,15 @@ REDIRECTS_MAX = 10
 ANSWER_BYTES_MAX = 64 * 1024
 """Limit of a token or an error body."""
 CONNECT_S, SILENCE_S = 15.0, 60.0
+TLS_TRIAL_S = 5.0
+"""How long an insecure registry has to answer over TLS, before plain HTTP is used."""
 USER_AGENT = 'kubeling'
+PULL_DENIED = 'pull access denied, repository does not exist or may require authorization'
 _HEADERS = {'User-Agent': USER_AGENT, 'Accept-Encoding': 'identity'}
 _TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S)
 BUSY = frozenset((408, 429, 500, 502, 503, 504))
 """HTTP statuses after which the same request may succeed later."""
+_DENIED = frozenset((400, 401, 403))
 _MOVED = frozenset((301, 302, 303, 307, 308))
 
 
@@ -56,13 +62,22 @@ class Web:
 class Repository:
     """One repository at one endpoint, with one login."""
 
-    def __init__(self, web: Web, endpoint: Endpoint, name: str, login: Login | None, keyring: Keyring) -> None:
-        """keyring: the credentials for hosts that the endpoint redirects to."""
+    def __init__(
+        self, web: Web, endpoint: Endpoint, name: str, login: Login | None, keyring: Keyring, *, pushing: bool = False
+    ) -> None:
+        """keyring: the credentials for hosts that the endpoint redirects to. pushing: each token has to allow that."""
         self._web, self.endpoint, self._login, self._keyring = web, endpoint, login, keyring
         self._name = f'{endpoint.url.path}/{name}'.strip('/')
         self._authorizations: dict[URL, str] = {}
         """The Authorization header for each origin."""
+        self._challenges: dict[URL, Challenge] = {}
+        """The last Bearer challenge of each origin."""
         self._authorizing = asyncio.Lock()
+        self._pushing = pushing
+        self._login_note = f'the login is in {login.file}' if login is not None and login.file else ''
+        """What a denial says about the user's login."""
+        self._knows_scheme = False
+        self._contexts: dict[str, ssl.SSLContext | bool] = {}
         self.marks: tuple[str, ...] = ()
         """The marks of the logins that hosts have asked for so far."""
 
@@ -74,6 +89,9 @@ class Repository:
         path:  relative to the repository, or the location that the registry has named for an upload.
         body:  returns the body anew for each attempt.
         """
+        if not self._knows_scheme:
+            await self._prefer_tls()
+            self._knows_scheme = True
         if isinstance(path, URL):
             self._check_target(url := path)
         else:
@@ -95,7 +113,7 @@ class Repository:
             if answer.status not in BUSY or attempt == TRIES_MAX - 1 or refused.retry_after_s > PAUSE_MAX_S:
                 break
             await asyncio.sleep(refused.retry_after_s or PAUSE_S * 2**attempt * (1 + self._web.env.rng.random()))
-        raise refused
+        raise _with_note(refused, self._login_note) if refused.status in _DENIED else refused
 
     async def document(self, path: str) -> bytes:
         """Read a manifest or a configuration. Raises ImageError."""
@@ -134,11 +152,14 @@ class Repository:
         """Answer a host's challenge. Returns whether there are new credentials to try."""
         origin, login = asker.origin(), self._login_at(asker)
         self.marks += login.marks if login is not None else ()
+        if login is None and origin in self._challenges:  # Harbor meets an expired token with a Basic challenge
+            asked = [*asked, self._challenges[origin]]
         for challenge in asked:
             if challenge.scheme == 'bearer' and challenge.realm:
+                self._challenges[origin] = challenge
                 self._authorizations[origin] = f'Bearer {await self._token(asker, challenge, login)}'
                 return True
-            if challenge.scheme == 'basic' and login is not None and origin not in self._authorizations:
+            if challenge.scheme == 'basic' and login is not None and self._authorizations.get(origin) != basic(login):
                 self._authorizations[origin] = basic(login)
                 return True
         return False
@@ -146,28 +167,55 @@ class Repository:
     def _login_at(self, url: URL) -> Login | None:
         if url.origin() == self.endpoint.url.origin():
             return self._login
-        if url.scheme == 'http' and not (self.endpoint.url.scheme == 'http' and self._web.hosts.plain(url.authority)):
+        if url.scheme == 'http' and not (self.endpoint.url.scheme == 'http' and self._web.hosts.plain(url)):
             return None
-        host = url.host_port_subcomponent
-        return next(iter(self._keyring.logins(f'{host}{url.path.removeprefix("/v2")}')), None)
+        return next(iter(self._keyring.logins(f'{host_of(url)}{url.path.removeprefix("/v2")}')), None)
 
     async def _token(self, asker: URL, challenge: Challenge, login: Login | None) -> str:
-        """Fetch a bearer token from the token service. Raises RegistryRefused if the login is wrong."""
+        """A bearer token. Raises RegistryRefused. A pull goes on without a login of the user that is refused."""
+        if login is not None and login.username == BEARER_USER:
+            return login.password
         url = URL(challenge.realm)
         self._check_target(url)
-        if login is not None and (asker.scheme, url.scheme) == ('https', 'http'):
+        unprotected = (asker.scheme, url.scheme) == ('https', 'http') and not self._web.hosts.is_insecure(asker)
+        if login is not None and unprotected:
             raise RegistryRefused(f'{asker.origin()} wants the login sent to {url.origin()}, which is not HTTPS')
-        scopes = challenge.scope.split() or [f'repository:{self._name}:pull']
-        service = {'service': challenge.service} if challenge.service else {}
-        if login is not None and login.username == TOKEN_USER:
-            grant = {'grant_type': 'refresh_token', 'refresh_token': login.password, 'client_id': USER_AGENT}
-            answer = await self._send('POST', url, {}, service | grant | {'scope': ' '.join(scopes)})
-        else:
+        wanted = scopes(challenge, self._name, pushing=self._pushing)
+        try:
+            return await self._fetch_token(url, challenge.service, wanted, login)
+        except RegistryRefused as e:
+            if login is None or not login.file:
+                raise
+            if self._pushing or e.status not in _DENIED:
+                raise _with_note(e, f'the login is in {login.file}') from e
+            self._login_note = f'the login in {login.file} was refused: {e}'
+        try:
+            return await self._fetch_token(url, challenge.service, wanted, None)
+        except RegistryRefused as e:
+            raise _with_note(e, self._login_note) from e
+
+    async def _fetch_token(self, url: URL, service: str, wanted: list[str], login: Login | None) -> str:
+        """Ask a token service. Some know only GET with a password, others only the POST of OAuth."""
+        named = {'service': service} if service else {}
+
+        async def get() -> aiohttp.ClientResponse:
             headers = {'Authorization': basic(login)} if login is not None else {}
-            answer = await self._follow(
-                url.update_query({**service, 'scope': scopes}),
+            account = {'account': login.username} if login is not None else {}
+            return await self._follow(
+                url.update_query({**named, **account, 'scope': wanted}),
                 lambda to: self._send('GET', to, headers if to.origin() == url.origin() else {}),
             )
+
+        async def post() -> aiohttp.ClientResponse:
+            assert login is not None
+            form = named | grant(login) | {'client_id': USER_AGENT, 'scope': ' '.join(wanted)}
+            return await self._send('POST', url, {}, form)
+
+        first, second = (post, get) if login is not None and login.username == TOKEN_USER else (get, post)
+        answer = await first()
+        if login is not None and answer.status in {404, 405}:
+            answer.release()
+            answer = await second()
         if answer.status != 200:
             raise await _refusal(answer, url, 'failed to fetch oauth token: ')
         try:
@@ -175,6 +223,34 @@ class Repository:
             return str(given.get('token') or given['access_token'])
         except (ValueError, KeyError, AttributeError):
             raise RegistryRefused(f'{url} gave no token') from None
+
+    async def _prefer_tls(self) -> None:
+        """Switch to HTTPS if an insecure registry speaks it, as Docker does. So does one with its own certificates."""
+        url = self.endpoint.url
+        if url.scheme != 'http' or self.endpoint.stands_for:
+            return
+        secure = URL(f'https://{self.endpoint.host}')
+        if self._web.hosts.is_insecure(url):
+            try:
+                async with asyncio.timeout(TLS_TRIAL_S):
+                    (await self._send('HEAD', secure / 'v2/', {})).release()
+            except (RegistryUnreachable, TimeoutError):
+                return
+        elif not certificates.files_of(self.endpoint.host):
+            return
+        self.endpoint = replace(self.endpoint, url=secure)
+
+    def _tls(self, url: URL) -> ssl.SSLContext | bool:
+        """The TLS settings for a host; True for the usual ones. A token service may share the registry's authority."""
+        if url.scheme != 'https':
+            return True
+        host = host_of(url)
+        if host not in self._contexts:
+            files = certificates.files_of(host) or certificates.files_of(self.endpoint.host)
+            insecure = self._web.hosts.is_insecure(url)
+            is_usual = not (files or insecure)
+            self._contexts[host] = is_usual or certificates.context(self._web.env.disk, files, insecure=insecure)
+        return self._contexts[host]
 
     async def _follow(
         self, url: URL, send: Callable[[URL], Awaitable[aiohttp.ClientResponse]]
@@ -191,7 +267,7 @@ class Repository:
 
     def _check_target(self, url: URL) -> None:
         """Check the URL of a redirect or token service: a tenant's registry must not lead to the node's own ports."""
-        trusted = _is_inner(self.endpoint.url) or url.authority in self._web.hosts.insecure
+        trusted = _is_inner(self.endpoint.url) or self._web.hosts.is_insecure(url)
         if _is_inner(url) and not trusted:
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.origin()}, which is an address of the node')
         if url.scheme != 'https' and not (url.scheme == 'http' and self._plain(url)):
@@ -199,7 +275,7 @@ class Repository:
 
     def _plain(self, url: URL) -> bool:
         """A registry without TLS may redirect to other hosts without TLS."""
-        return self.endpoint.url.scheme == 'http' or self._web.hosts.plain(url.authority)
+        return self.endpoint.url.scheme == 'http' or self._web.hosts.plain(url)
 
     async def _send(
         self, method: str, url: URL, headers: Mapping[str, str], body: object = None
@@ -208,11 +284,16 @@ class Repository:
         try:
             return await self._web.http.request(
                 method, url, headers={**_HEADERS, **headers}, data=body, allow_redirects=False, timeout=_TIMEOUT,
-                proxy=proxy if proxy and proxy.scheme not in SOCKS else None,
+                proxy=proxy if proxy and proxy.scheme not in SOCKS else None, ssl=self._tls(url),
             )  # fmt: skip
         except (aiohttp.ClientError, TimeoutError) as e:
             text = f'failed to do request: {method.title()} "{url.with_query(None)}": {_failure(e)}'
             raise RegistryUnreachable(text) from e
+
+
+def _with_note(refused: RegistryRefused, note: str) -> RegistryRefused:
+    text = f'{refused}; {note}' if note else str(refused)
+    return RegistryRefused(text, status=refused.status, retry_after_s=refused.retry_after_s)
 
 
 def _failure(error: BaseException) -> str:
@@ -241,7 +322,7 @@ async def _refusal(answer: aiohttp.ClientResponse, url: URL, doing: str = '') ->
     if status == 404:
         why = f'not found{text and f" ({text})"}'
     elif status == 401:
-        why = 'pull access denied, repository does not exist or may require authorization'
+        why = PULL_DENIED
         why += text and f': server message: {text}'
     else:
         why = f'unexpected status from {answer.method} request to {url.with_query(None)}: {status} {answer.reason}'
@@ -263,7 +344,10 @@ async def _short_body(answer: aiohttp.ClientResponse) -> bytes:
 def _error_text(body: bytes) -> str:
     """The message in a registry's error body, such as `TOOMANYREQUESTS: You have reached your pull rate limit.`"""
     try:
-        errors = orjson.loads(body)['errors']
+        document = orjson.loads(body)
+        if 'errors' not in document:  # the token services of Docker Hub, and those of OAuth
+            return str(document.get('details') or document['error_description'])[:1000]
+        errors = document['errors']
         return '; '.join(f'{e["code"].lower()}: {e["message"]}' for e in errors)[:1000]
     except (ValueError, KeyError, TypeError, AttributeError):
         return ''

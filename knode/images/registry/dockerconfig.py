@@ -1,13 +1,15 @@
-"""The credentials that `docker login` stored for the agent's user, in config.json or in a credential helper.
+"""The credentials that `docker login` and `podman login` stored for the user, in a file or in a credential helper.
 
-Only this file can name a helper. A pull secret never starts a program.
-Source: docker/cli cli/config/credentials/native_store.go.
+Only these files can name a helper. A pull secret never starts a program.
+Source: docker/cli cli/config/credentials/native_store.go; containers-auth.json(5).
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+import os
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import orjson
@@ -16,7 +18,9 @@ import structlog
 from kcore.env import Env
 from knode.images.children import run
 from knode.images.reference import DOCKER_HUB
-from knode.images.registry.keyring import Keyring, Login, of_config
+from knode.images.registry.certificates import config_home
+from knode.images.registry.hosts import HUB_ADDRESS
+from knode.images.registry.keyring import HUB_KEY, Keyring, Login, of_config
 from knode.images.registry.manifests import decode, section
 from knode.node.errors import ImageError
 
@@ -24,20 +28,39 @@ log = structlog.get_logger('knode.images')
 
 HELPER_TIMEOUT_S = 20.0
 HUB_SERVER = 'https://index.docker.io/v1/'
+HUB_NAMES = (DOCKER_HUB, HUB_ADDRESS)
+"""Keys that become HUB_KEY. Otherwise they would hide the logins that pods have under that one."""
 NOT_FOUND = 'credentials not found in native keychain'
 
 
-async def docker_logins(env: Env, directory: Path, hosts: Iterable[str]) -> Keyring:
-    """Docker's stored logins for these hosts.
+async def docker_logins(env: Env, directory: Path, hosts: Sequence[str]) -> Keyring:
+    """The stored logins for these hosts: those of Docker, whose files are in `directory`, then those of Podman.
 
     A broken file or helper is logged and skipped: public images need none.
     """
+    entries = []
+    for file in (directory / 'config.json', *_podman_files()):
+        for key, login in (await _of_file(env, file, hosts)).entries:
+            entries.append((HUB_KEY if key in HUB_NAMES else key, replace(login, file=str(file))))
+    return Keyring(tuple(entries))
+
+
+def _podman_files() -> list[Path]:
+    if named := os.environ.get('REGISTRY_AUTH_FILE'):
+        return [Path(named)]
+    runtime = os.environ.get('XDG_RUNTIME_DIR')
+    primary = Path(runtime, 'containers') if runtime else Path(f'/run/containers/{os.getuid()}')
+    files = [primary / 'auth.json', config_home() / 'containers' / 'auth.json']
+    return [file for file in files if os.path.exists(file)]  # the folders may be another user's
+
+
+async def _of_file(env: Env, file: Path, hosts: Sequence[str]) -> Keyring:
     try:
-        config = decode(env.disk.read(directory / 'config.json'), 'file')
+        config = decode(env.disk.read(file), 'file')
     except FileNotFoundError:
         return Keyring()
     except (OSError, ImageError) as e:
-        log.warning('docker configuration ignored', directory=str(directory), err=str(e))
+        log.warning('docker configuration ignored', file=str(file), err=str(e))
         return Keyring()
     entries, helpers = [], section(config, 'credHelpers')
     for host in hosts:

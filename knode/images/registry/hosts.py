@@ -1,4 +1,4 @@
-"""The endpoints of a registry: its mirrors, and whether plain HTTP is allowed."""
+"""The endpoints of a registry: its mirrors, and whether they may do without verified TLS."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Hosts:
 
     mirrors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     insecure: frozenset[str] = frozenset()
-    """Hosts (with their port, if any) that use plain HTTP."""
+    """Hosts (with their port, if any) whose certificate is not verified, and that may use plain HTTP."""
 
     @classmethod
     def of(cls, mirrors: Mapping[str, str], insecure: Iterable[str]) -> Hosts:
@@ -39,12 +39,22 @@ class Hosts:
     def endpoints(self, host: str) -> tuple[Endpoint, ...]:
         mirrors = [URL(text if '://' in text else f'https://{text}') for text in self.mirrors.get(host, ())]
         address = HUB_ADDRESS if host == DOCKER_HUB else host
-        own = URL(f'{"http" if self.plain(address) else "https"}://{address}')
-        return (*(Endpoint(url, url.authority, host) for url in mirrors), Endpoint(own, host))
+        scheme = 'http' if self.plain(URL(f'//{address}')) else 'https'
+        own = URL(f'{scheme}://{address}')
+        return (*(Endpoint(url, host_of(url), host) for url in mirrors), Endpoint(own, host))
 
-    def plain(self, authority: str) -> bool:
-        """Whether HTTP without TLS is allowed. authority: `host[:port]`."""
-        return authority in self.insecure or is_local(URL(f'//{authority}').host or '')
+    def is_insecure(self, url: URL) -> bool:
+        """Whether the URL's host is listed, with its port or, for the usual one, without."""
+        return url.authority in self.insecure or host_of(url) in self.insecure
+
+    def plain(self, url: URL) -> bool:
+        """Whether HTTP without TLS is allowed."""
+        return self.is_insecure(url) or is_local(url.host or '')
+
+
+def host_of(url: URL) -> str:
+    """`host[:port]` as in image names, without the scheme's usual port."""
+    return url.host_port_subcomponent or ''
 
 
 def is_local(host: str) -> bool:

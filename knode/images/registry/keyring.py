@@ -25,6 +25,8 @@ HUB_KEY = 'index.docker.io'
 """Where `docker login` without a host stores its credentials."""
 TOKEN_USER = '<token>'  # noqa: S105 — a user name
 """Marks a login whose password is an OAuth refresh token."""
+BEARER_USER = '<bearer>'
+"""Marks a login whose password is a token for the registry itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +35,8 @@ class Login:
     password: str = field(repr=False)
     marks: tuple[str, ...] = field(default=(), repr=False, compare=False)
     """For a pod's login: the uid of its Secret, and its hash. What it pulls is only for pods with one of these."""
+    file: str = field(default='', compare=False)
+    """For a login of the machine's user: the file that has it, or names its helper."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +90,8 @@ def _marked(login: Login, uid: str) -> Login:
 def _login(entry: Any) -> Login | None:
     if not isinstance(entry, Mapping):
         return None
+    if token := entry.get('registrytoken'):
+        return Login(BEARER_USER, str(token))
     if token := entry.get('identitytoken'):
         return Login(TOKEN_USER, str(token))
     if auth := entry.get('auth'):

@@ -1,4 +1,4 @@
-"""Parses the authentication challenges of a registry.
+"""Parses the authentication challenges of a registry, and words the answers.
 
 Source: distribution/distribution docs/spec/auth/token.md, RFC 6750, RFC 7617.
 """
@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from knode.images.registry.keyring import Login
+from knode.images.registry.keyring import TOKEN_USER, Login
 
 _PART = re.compile(r'([\w-]+)(\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,]*)))?')
 """Matches a scheme, or a parameter with its quoted or plain value."""
@@ -35,6 +35,22 @@ def challenges(headers: Iterable[str]) -> list[Challenge]:
         elif found and word.lower() in {'realm', 'service', 'scope', 'error'}:
             found[-1][word.lower()] = re.sub(r'\\(.)', r'\1', quoted) or plain
     return [Challenge(**fields) for fields in found if fields['scheme'] in {'basic', 'bearer'}]
+
+
+def scopes(challenge: Challenge, repository: str, *, pushing: bool) -> list[str]:
+    """The scopes to ask a token service for. A push asks for both rights at once: Harbor gives no second challenge."""
+    own = f'repository:{repository}:'
+    asked = challenge.scope.split()
+    if pushing:
+        return [f'{own}pull,push', *(scope for scope in asked if not scope.startswith(own))]
+    return asked or [f'{own}pull']
+
+
+def grant(login: Login) -> dict[str, str]:
+    """The fields with which a login is sent to an OAuth service."""
+    if login.username == TOKEN_USER:
+        return {'grant_type': 'refresh_token', 'refresh_token': login.password}
+    return {'grant_type': 'password', 'username': login.username, 'password': login.password}
 
 
 def basic(login: Login) -> str:

@@ -1,0 +1,216 @@
+"""Logins, challenges and certificates, as Docker, Podman and containerd treat them."""
+
+from __future__ import annotations
+
+import base64
+import json
+import ssl
+from urllib.parse import parse_qs
+
+import pytest
+from aiohttp import web
+
+from kcore.env import Env
+from kcore.network.http import session
+from knode.images.registry.client import Repository, Web
+from knode.images.registry.dockerconfig import docker_logins
+from knode.images.registry.hosts import Hosts
+from knode.images.registry.keyring import Keyring, Login, of_config
+from knode.images.registry.tokens import basic
+from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
+from tests.support.certificates import Authority
+
+VALID = Login('me', 'valid')
+EXPIRED = {'username': 'me', 'password': 'expired'}
+
+
+class Registry:
+    """A registry with Harbor's challenges and GHCR's token service.
+
+    Harbor answers a refused request that has credentials with a Basic challenge. GHCR gives no token for a wrong login.
+    """
+
+    def __init__(self):
+        self.address = ''
+        self.is_public = False
+        self.token_methods = {'GET', 'POST'}
+        self.tokens = {}
+        """The actions that each token allows."""
+        self.takes_basic = False
+
+    async def handle(self, request):
+        if request.path == '/token':
+            return await self._token(request)
+        shown = request.headers.get('Authorization', '')
+        action = 'pull' if request.method in {'GET', 'HEAD'} else 'push'
+        if action in self.tokens.get(shown, ()) or (self.takes_basic and shown == basic(VALID)):
+            return web.Response(text=request.scheme)
+        bearer = f'Bearer realm="{request.scheme}://{self.address}/token",service="s",scope="repository:app:{action}"'
+        return web.Response(status=401, headers={'WWW-Authenticate': 'Basic realm="harbor"' if shown else bearer})
+
+    async def _token(self, request):
+        if request.method not in self.token_methods:
+            return web.Response(status=405)
+        form = parse_qs(await request.text() or request.query_string)
+        password = form.get('password') or form.get('refresh_token') or ['']
+        if shown := request.headers.get('Authorization'):
+            password = base64.b64decode(shown.split()[1]).decode().split(':')[1:]
+        if password not in ([''], ['valid']):
+            return web.json_response({'details': 'the token has expired'}, status=403)
+        actions = {action for scope in ' '.join(form['scope']).split() for action in scope.split(':')[2].split(',')}
+        if password == ['']:
+            actions &= {'pull'} if self.is_public else set()
+        token = str(len(self.tokens))
+        self.tokens[f'Bearer {token}'] = actions
+        return web.json_response({'access_token': token})
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path, monkeypatch):
+    monkeypatch.setenv('HOME', str(tmp_path))
+    monkeypatch.setenv('XDG_RUNTIME_DIR', str(tmp_path / 'run'))
+    for name in ('XDG_CONFIG_HOME', 'REGISTRY_AUTH_FILE'):
+        monkeypatch.delenv(name, raising=False)
+    return tmp_path
+
+
+@pytest.fixture
+async def serve():
+    runners = []
+
+    async def start(tls=None):
+        registry = Registry()
+        runners.append(web.ServerRunner(web.Server(registry.handle)))
+        await runners[-1].setup()
+        await web.TCPSite(runners[-1], '127.0.0.1', 0, ssl_context=tls).start()
+        registry.address = f'127.0.0.1:{runners[-1].addresses[0][1]}'
+        return registry
+
+    yield start
+    for runner in runners:
+        await runner.cleanup()
+
+
+@pytest.fixture
+async def connect():
+    env = Env.real()
+    async with session(env) as http:
+
+        def repository(registry, login=None, *, insecure=(), **options):
+            hosts = Hosts.of({}, insecure)
+            [endpoint] = hosts.endpoints(registry.address)
+            return Repository(Web(env, hosts, http), endpoint, 'app', login, Keyring(), **options)
+
+        yield repository
+
+
+def write(path, text):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(text if isinstance(text, bytes) else json.dumps(text).encode())
+    return path
+
+
+async def stored(home, name):
+    return (await docker_logins(Env.real(), home / '.docker', [name.partition('/')[0]])).logins(name)
+
+
+async def test_a_push_asks_for_its_right_with_the_first_token(serve, connect):
+    registry = await serve()
+    repository = connect(registry, VALID, pushing=True)
+    await repository.request('HEAD', 'blobs/sha256:1', {})
+    assert (await repository.request('POST', 'blobs/uploads/', {})).status == 200
+    assert list(registry.tokens.values()) == [{'pull', 'push'}]
+
+
+@pytest.mark.parametrize('login', [VALID, None])
+async def test_a_pull_goes_on_when_its_token_has_expired(serve, connect, login):
+    registry = await serve()
+    registry.is_public = registry.takes_basic = True
+    repository = connect(registry, login)
+    await repository.document('manifests/1')
+    registry.tokens['Bearer 0'] = set()
+    assert await repository.document('blobs/sha256:1') == b'http'
+
+
+async def test_an_expired_login_of_the_user_blocks_no_public_image_and_is_named_otherwise(serve, connect, home):
+    registry = await serve()
+    file = write(home / '.docker' / 'config.json', {'auths': {registry.address: EXPIRED}})
+    [login] = await stored(home, f'{registry.address}/app')
+    with pytest.raises(RegistryRefused, match=f'the login in {file} was refused: .*the token has expired'):
+        await connect(registry, login).document('manifests/1')
+    registry.is_public = True
+    assert await connect(registry, login).document('manifests/1') == b'http'
+    with pytest.raises(RegistryRefused, match=f'the token has expired; the login is in {file}'):
+        await connect(registry, login, pushing=True).request('HEAD', 'blobs/sha256:1', {})
+    with pytest.raises(RegistryRefused, match='403'):  # as for the kubelet, a pod's Secret has to be right
+        await connect(registry, Login('me', 'expired')).document('manifests/1')
+
+
+@pytest.mark.parametrize('method', ['GET', 'POST'])
+@pytest.mark.parametrize('entry', [{'username': 'me', 'password': 'valid'}, {'identitytoken': 'valid'}])
+async def test_a_token_service_may_know_only_one_method(serve, connect, method, entry):
+    registry = await serve()
+    registry.token_methods = {method}
+    [login] = of_config({'r.test': entry}).logins('r.test/app')
+    assert await connect(registry, login).document('manifests/1') == b'http'
+
+
+async def test_a_registry_token_is_sent_as_it_is(serve, connect):
+    registry = await serve()
+    registry.tokens['Bearer given'] = {'pull'}
+    [login] = of_config({'r.test': {'registrytoken': 'given'}}).logins('r.test/app')
+    assert await connect(registry, login).document('manifests/1') == b'http'
+
+
+@pytest.mark.parametrize('file', ['run/containers/auth.json', '.config/containers/auth.json', 'named.json'])
+async def test_podmans_logins_follow_dockers(home, monkeypatch, file):
+    if file == 'named.json':
+        monkeypatch.setenv('REGISTRY_AUTH_FILE', str(home / file))
+    write(home / '.docker' / 'config.json', {'auths': {'https://index.docker.io/v1/': EXPIRED}})
+    write(home / file, {'auths': {'docker.io': {'username': 'me', 'password': 'valid'}}})
+    assert await stored(home, 'docker.io/library/app') == (Login('me', 'expired'), VALID)
+
+
+async def test_the_users_login_for_docker_hub_does_not_hide_that_of_a_pod(home):
+    write(home / '.docker' / 'config.json', {'auths': {'docker.io': EXPIRED}})
+    of_pod = of_config({'https://index.docker.io/v1/': {'username': 'me', 'password': 'valid'}})
+    keyring = of_pod + await docker_logins(Env.real(), home / '.docker', ['docker.io'])
+    assert keyring.logins('docker.io/library/app') == (VALID, Login('me', 'expired'))
+
+
+def test_a_mirror_gets_the_login_that_is_stored_for_its_name():
+    mirror, _ = Hosts.of({'r.test': 'https://mirror.test'}, ()).endpoints('r.test')
+    assert of_config({'mirror.test': EXPIRED}).logins(f'{mirror.host}/app') == (Login('me', 'expired'),)
+
+
+def server_context(authority, *, wants_client=False):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue('server', 'registry'))
+    if wants_client:
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(authority.file)
+    return context
+
+
+@pytest.mark.parametrize('scheme', ['https', 'http'])
+async def test_an_insecure_registry_has_any_certificate_or_no_tls(serve, connect, home, scheme):
+    registry = await serve(server_context(Authority(home)) if scheme == 'https' else None)
+    repository = connect(registry, VALID, insecure=[registry.address])
+    assert await repository.document('manifests/1') == scheme.encode()
+
+
+@pytest.mark.parametrize('tool', ['docker', 'containers'])
+async def test_the_authority_and_the_client_certificate_come_from_certs_d(serve, connect, home, tool):
+    authority = Authority(home)
+    registry = await serve(server_context(authority, wants_client=True))
+    folder = home / '.config' / tool / 'certs.d' / registry.address
+    certificate, key = authority.issue('client', 'me')
+    write(folder / 'client.cert', certificate.read_bytes())
+    with pytest.raises(ImageError, match=r'client\.key'):
+        await connect(registry, VALID).document('manifests/1')
+    write(folder / 'client.key', key.read_bytes())
+    write(folder / 'ca.crt', Authority(home, 'other').file.read_bytes())
+    with pytest.raises(RegistryUnreachable, match='certificate verify failed'):
+        await connect(registry, VALID).document('manifests/1')
+    write(folder / 'second.crt', authority.file.read_bytes())
+    assert await connect(registry, VALID).document('manifests/1') == b'https'
