@@ -219,6 +219,8 @@ class ListOptions:
     initial_events: bool | None = None
     timeout_s: int | None = None
     hides_built_ins: bool = False
+    only_terminating: bool = False
+    """Whether objects without a deletionTimestamp are left out (`kapi.server.handlers.kubectl`)."""
 
     @property
     def version(self) -> int:

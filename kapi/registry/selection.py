@@ -50,8 +50,13 @@ def select(kind: Kind, options: ListOptions) -> Selection:
             raise BadRequest(_unsupported(kind, requirement.field))
     only = None
     matches = _seen(kind.conversion, _matches(labels, fields, paths))
-    if matches := _without_built_ins(matches) if options.hides_built_ins else matches:
-        identity = id(kind), options.label_selector, options.field_selector, options.hides_built_ins
+    if options.hides_built_ins:
+        matches = _without_built_ins(matches)
+    if options.only_terminating:
+        matches = _only_terminating(matches)
+    if matches:
+        narrowing = options.hides_built_ins, options.only_terminating
+        identity = id(kind), options.label_selector, options.field_selector, narrowing
         only = Filter(identity, matches, *_required(kind, fields, paths))
     custom = any(r.field in kind.selectable for r in fields.requirements)
     asks = kind.conversion is not None and not kind.conversion.simple and custom
@@ -101,6 +106,10 @@ def _seen(conversion: Conversion | None, matches: Matches | None) -> Matches | N
 
 def _without_built_ins(matches: Matches | None) -> Matches:
     return lambda entry: (matches is None or matches(entry)) and not addons.is_untouched(entry.glance())
+
+
+def _only_terminating(matches: Matches | None) -> Matches:
+    return lambda entry: (matches is None or matches(entry)) and 'deletionTimestamp' in entry.glance()['metadata']
 
 
 def _matches(labels: LabelSelector, fields: FieldSelector, paths: Mapping[str, str | TextOf]) -> Matches | None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from kapi.errors import BadRequest
 from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects, settle
-from kapi.registry.options import ListOptions, list_options, text
+from kapi.registry.options import ListOptions, text
 from kapi.server.context import Context, Reply
+from kapi.server.handlers.kubectl import read_options
 from kapi.server.lists import list_reply
 from kapi.server.respond import entry_reply
 
@@ -27,6 +28,6 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 
 
 async def list_(ctx: Context, kind: Kind) -> Reply:
-    options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins)
+    options = read_options(ctx)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), options)
     return await list_reply(ctx, kind, listed)

@@ -20,13 +20,14 @@ from kapi.registry import table
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind
 from kapi.registry.listing import scope_of, settle
-from kapi.registry.options import ListOptions, list_options
+from kapi.registry.options import ListOptions
 from kapi.registry.selection import Selection, select
 from kapi.schemas.builtin import empty_metadata
 from kapi.server import audit, helm, websockets
 from kapi.server.context import Context
 from kapi.server.gzipstream import GzipStream
 from kapi.server.handlers.get import namespace_of
+from kapi.server.handlers.kubectl import read_options
 from kapi.server.http2 import outlet_of, when_left
 from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
 from kapi.server.negotiation import JSON, PROTOBUF
@@ -53,7 +54,7 @@ GO_CLIENTS = (') kubernetes/', helm.AGENT)
 
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
-    options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins)
+    options = read_options(ctx)
     is_early = options.initial_events is not None and not ctx.server.gates.is_open('WatchList')
     if is_early and not any(mark in ctx.user_agent for mark in GO_CLIENTS):
         ctx.warnings.append(WATCH_LIST)
