@@ -13,7 +13,7 @@ import pytest
 
 from kctl.main import main
 from kctl.manual import pages, terminal
-from kstore.ops.cluster import OFFLINE
+from scripts.lab.localcluster import OFFLINE
 from tests.manual.pages import DOCS, ROOT
 
 Kctl = Callable[..., str]
