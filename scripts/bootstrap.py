@@ -1,6 +1,6 @@
 """Make `.venv` from the lock file when it is missing or stale, then run a command of ours in it.
 
-    bootstrap.py [--dev] ARGUMENTS-OF-PYTHON…
+    bootstrap.py [--dev | --site] ARGUMENTS-OF-PYTHON…
 
 KUBELING_VENV names another directory than `.venv`, absolute or relative to the checkout.
 
@@ -30,6 +30,12 @@ SELDOM_IMPORTED = (
     'site-packages/(.*/tests|fontTools|kubernetes(_asyncio)?|matplotlib|mypyc?|numpy|PIL|playwright|setuptools)/'
 )
 # Only development needs these, and they are most of the source code that it installs.
+LOCKS = {
+    '': ('requirements-dev', 'requirements'),
+    '--dev': ('requirements-dev',),
+    '--site': ('requirements-site',),
+}
+# For each option, the locks whose environments are enough. The last one is installed if none of them is.
 SCRIPTS = {'kctl': 'kctl.main import main', 'kstore': 'kstore.__main__ import script as main'}
 SCRIPT = """#!/bin/sh
 '''exec' "$(dirname "$(readlink -f "$0")")/python" "$0" "$@"
@@ -138,12 +144,9 @@ def install(lock, stamp):
     sys.stderr.write('%.1f s\n' % (time.time() - began))
 
 
-def ensure(dev):
-    """Install the environment if it is stale. The development lock has all of the other one, in the same versions."""
-    locks = [
-        (os.path.join(ROOT, n + '.lock'), os.path.join(VENV, '.' + n)) for n in ('requirements-dev', 'requirements')
-    ]
-    wanted = locks[:1] if dev else locks
+def ensure(option):
+    """Install the environment if it is stale. Each lock has all of `requirements.lock`, in the same versions."""
+    wanted = [(os.path.join(ROOT, name + '.lock'), os.path.join(VENV, '.' + name)) for name in LOCKS[option]]
     if any(installed(stamp) == digest(lock) != '' for lock, stamp in wanted):
         return
     os.makedirs(os.path.dirname(VENV), exist_ok=True)
@@ -156,9 +159,9 @@ def ensure(dev):
 def main(argv):
     if sys.version_info < OLDEST:
         fail('needs Python 3.11 or newer, and %s is %d.%d.' % ((sys.executable,) + sys.version_info[:2]))
-    dev = argv[:1] == ['--dev']
-    ensure(dev)
-    os.execv(PYTHON, [PYTHON] + argv[1 if dev else 0 :])
+    option = argv.pop(0) if argv and argv[0] in LOCKS else ''
+    ensure(option)
+    os.execv(PYTHON, [PYTHON] + argv)
 
 
 if __name__ == '__main__':

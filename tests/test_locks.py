@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import tomllib
 from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
 
@@ -68,6 +70,22 @@ def test_the_change_log_begins_with_the_version_of_the_package() -> None:
     assert first == f'## {__version__}'
 
 
-def test_users_get_the_versions_that_were_tested() -> None:
-    users, tested = (locked((ROOT / name).read_text()) for name in ('requirements.lock', 'requirements-dev.lock'))
-    assert users.items() - tested.items() == set()
+@pytest.mark.parametrize('name', ['requirements-dev.lock', 'requirements-site.lock'])
+def test_users_get_the_versions_that_were_tested_and_documented(name: str) -> None:
+    users = locked((ROOT / 'requirements.lock').read_text())
+    assert users.items() - locked((ROOT / name).read_text()).items() == set()
+
+
+def test_only_the_lock_of_the_site_has_its_packages() -> None:
+    group = tomllib.loads((ROOT / 'pyproject.toml').read_text())['dependency-groups']['site']
+    names = {canonicalize_name(Requirement(line).name) for line in group}
+    assert names <= locked((ROOT / 'requirements-site.lock').read_text()).keys()
+    assert names & locked((ROOT / 'requirements-dev.lock').read_text()).keys() == set()
+
+
+@pytest.mark.parametrize('lock', sorted(ROOT.glob('requirements*.lock')), ids=lambda lock: lock.name)
+def test_a_lock_has_hashes_and_names_no_host(lock: Path) -> None:
+    text = lock.read_text()
+    entries = [line for line in text.replace('\\\n', '').splitlines() if line[:1].isalnum()]
+    assert [entry for entry in entries if '--hash=sha256:' not in entry] == []
+    assert re.findall(r'\S*://\S*', text) == []

@@ -9,10 +9,11 @@ from pathlib import Path
 
 from kctl.main import cli
 from kctl.manual.pages import with_reference
+from scripts.website.sources import pages
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / 'docs'
-PAGES = sorted([*ROOT.glob('*.md'), *DOCS.rglob('*.md'), *ROOT.glob('examples/**/README.md'), ROOT / 'bench/README.md'])
+PAGES = pages()
 PACKAGES = sorted(found.parent for found in ROOT.glob('k*/__init__.py'))
 BLOCK = re.compile(r'^ *```(\w*)\n(.*?)^ *```$', re.DOTALL | re.MULTILINE)
 

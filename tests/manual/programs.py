@@ -25,12 +25,13 @@ from tests.support.kubectl import KUBECTL
 
 FOREIGN = {
     'the shell and its tools': {
-        '.', 'cat', 'cd', 'cp', 'curl', 'echo', 'eval', 'export', 'grep', 'mkdir', 'mktemp', 'sleep', 'sort', 'which',
+        '.', 'cat', 'cd', 'cp', 'curl', 'echo', 'eval', 'export', 'git', 'grep', 'mkdir', 'mktemp', 'sleep', 'sort',
+        'which',
     },
-    'installers, which need a network': {'apt-get', 'micromamba', 'npm', 'pip', 'venv'},
+    'installers, which need a network': {'apt-get', 'micromamba', 'npm', 'pip', 'uv', 'venv'},
     'test runners, whose options depend on their plugins': {'pytest'},
     'programs that the quick tests do not have': {
-        'docker', 'etcdctl', 'helm', 'kube-controller-manager', 'kube-scheduler', 'prometheus', 'schemathesis',
+        'docker', 'etcdctl', 'helm', 'kube-controller-manager', 'kube-scheduler', 'prometheus',
         'go', 'make', 'skopeo', 'tilt',
     },
 }  # fmt: skip
@@ -111,7 +112,7 @@ def _script(file: Path, args: list[str], complete: bool) -> None:
     """A shell script of the repository passes its arguments on to Python, or takes none."""
     if not file.is_file():
         raise Refused('the program is unknown; if it is not ours, list it in FOREIGN')
-    if passed := re.search(r'(?:bootstrap(?: --dev)?|python) (.*) "\$@"', file.read_text()):
+    if passed := re.search(r'(?:bootstrap(?: --dev| --site)?|python) (.*) "\$@"', file.read_text()):
         check(['python', *shlex.split(passed[1].replace('$root/', '')), *args], complete=complete and bool(args))
     elif args:
         raise Refused('the script takes no arguments')

@@ -42,8 +42,8 @@ def script(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
 def test_wheels_are_installed_once_into_the_directory_that_kubeling_venv_names(
     script: ModuleType, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    script.ensure(dev=True)
-    script.ensure(dev=False)
+    script.ensure('--dev')
+    script.ensure('')
     [pip] = script.ran
     assert pip[0] == str(tmp_path / 'envs' / 'other' / 'bin' / 'python')
     assert '--only-binary' in pip
@@ -65,7 +65,7 @@ def test_an_unsupported_system_is_reported_and_may_build_from_source(
     script, monkeypatch, capsys, *, function, answer, named
 ):
     monkeypatch.setattr(platform, function, lambda: answer)
-    script.ensure(dev=False)
+    script.ensure('')
     assert f'and this is {named}.' in capsys.readouterr().err
     assert '--only-binary' not in script.ran[0]
 

@@ -1,0 +1,37 @@
+# The steps of .ci/run, as jobs that run side by side.
+name: ci
+on: [push, pull_request]
+permissions:
+  contents: read
+jobs:
+  quick:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        script: [./scripts/check, ./scripts/site, ./scripts/test]
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      # Containers need user namespaces, which Ubuntu restricts.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: ${{ matrix.script }}
+      - if: matrix.script == './scripts/site'
+        uses: actions/upload-artifact@v4
+        with: {name: site, path: build/site}
+  rest:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git procps python3-venv
+      - run: sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false}  # the tests of upgrades run earlier releases
+      - run: git config --system --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2
+        with: {init-shell: none}
+      - run: .ci/rest
