@@ -1,0 +1,117 @@
+"""Check the current commit, and build its release into dist/: wheel, source archive, site and checksums.
+
+Nothing is tagged or published.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from kcore import __version__
+from scripts.imports import ROOT
+from scripts.lab.localcluster import OFFLINE
+
+BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
+
+
+class StepFailed(Exception):
+    """A command of the release ended with an error. The message has its output."""
+
+
+def run(*argv: str | Path, cwd: Path = ROOT) -> str:
+    """Run a command and return its output. Raises StepFailed."""
+    environment = {**os.environ, **OFFLINE}
+    done = subprocess.run(argv, cwd=cwd, env=environment, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise StepFailed(f'{" ".join(map(str, argv))} failed:\n{done.stdout}{done.stderr}')
+    return done.stdout
+
+
+def obstacles(checkout: Path, version: str) -> Iterator[str]:
+    """What keeps the checkout's commit from being released as this version."""
+    if run('git', 'status', '--porcelain', cwd=checkout):
+        yield 'the checkout has changes that are not committed'
+    newest = re.search(r'^## (.*)\n+(?!## )\S', (checkout / 'CHANGELOG.md').read_text(), re.MULTILINE)
+    if newest is None or newest[1] != version:
+        yield f'CHANGELOG.md does not begin with the notes of {version}'
+    if '.dev' not in version and not (checkout / f'tests/released/{version}.txt').exists():
+        yield f'tests/released/{version}.txt does not record the public names'
+    tags_here = run('git', 'tag', '--points-at', 'HEAD', cwd=checkout).split()
+    if run('git', 'tag', '--list', f'v{version}', cwd=checkout) and f'v{version}' not in tags_here:
+        yield f'another commit has the tag v{version}'
+
+
+def build(scratch: Path, into: Path) -> Path:
+    """Build the source archive from the commit, and the wheel from that archive. Returns the wheel."""
+    run('git', 'archive', '--prefix=commit/', f'--output={scratch / "commit.tar"}', 'HEAD')
+    run('tar', '-xf', 'commit.tar', cwd=scratch)
+    run(sys.executable, '-c', BUILD, 'build_sdist', into, cwd=scratch / 'commit')
+    run('tar', '-xf', into / f'kubeling-{__version__}.tar.gz', cwd=scratch)
+    run(sys.executable, '-c', BUILD, 'build_wheel', into, cwd=scratch / f'kubeling-{__version__}')
+    return next(into.glob('*.whl'))
+
+
+def try_out(wheel: Path, folder: Path) -> None:
+    """Install the wheel with the locked packages alone, and use it outside the checkout."""
+    run(sys.executable, '-m', 'venv', folder)
+    pip = folder / 'bin/pip'
+    kctl = folder / 'bin/kctl'
+    run(pip, 'install', '--no-compile', '--no-deps', '--require-hashes', '-r', ROOT / 'requirements.lock')
+    run(pip, 'install', '--no-compile', '--no-deps', wheel)
+    run(pip, 'check')
+    run(kctl, 'help', 'changelog', cwd=folder)
+    run(kctl, 'cluster', 'run', '--pods', 'simulated', '--', kctl, 'get', 'nodes', cwd=folder)
+
+
+def write_checksums(folder: Path) -> None:
+    lines = [f'{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n' for file in sorted(folder.iterdir())]
+    (folder / 'SHA256SUMS').write_text(''.join(lines))
+
+
+def release(into: Path, *, with_tests: bool) -> None:
+    """Run all steps. The folder `into` gets its files only if every step has passed. Raises StepFailed."""
+    if with_tests:
+        for command in (['scripts/check'], ['scripts/test', '--full']):
+            if subprocess.run(command, cwd=ROOT, env={**os.environ, 'CI': 'true'}, check=False).returncode != 0:
+                raise StepFailed(f'{" ".join(command)} failed')
+    with tempfile.TemporaryDirectory(prefix='kubeling-release-') as name:
+        scratch = Path(name)
+        files = scratch / 'dist'
+        print('· building the site', flush=True)
+        run('scripts/site')
+        print('· building the package', flush=True)
+        wheel = build(scratch, files)
+        print('· installing the wheel, and starting a cluster with it', flush=True)
+        try_out(wheel, scratch / 'environment')
+        shutil.make_archive(str(files / f'kubeling-{__version__}-site'), 'gztar', ROOT / 'build', 'site')
+        write_checksums(files)
+        shutil.copytree(files, into, dirs_exist_ok=True)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog='./scripts/release', description=__doc__)
+    parser.add_argument('--without-tests', action='store_true', help='for a commit that has passed .ci/run')
+    args = parser.parse_args()
+    into = ROOT / 'dist' / __version__
+    try:
+        if found := list(obstacles(ROOT, __version__)):
+            raise StepFailed('\n✗ '.join(found))
+        release(into, with_tests=not args.without_tests)
+    except StepFailed as error:
+        print(f'✗ {error}', file=sys.stderr)
+        return 1
+    print(f'✓ {into} has {", ".join(sorted(file.name for file in into.iterdir()))}')
+    return 0
+
+
+if __name__ == '__main__':
+    sys.exit(main())

@@ -1,0 +1,49 @@
+"""What `./scripts/release` asks of a commit before it builds anything."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from scripts.suite.release import obstacles, run
+
+pytestmark = pytest.mark.needs('git')
+
+
+def commit(checkout: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (checkout / name).parent.mkdir(parents=True, exist_ok=True)
+        (checkout / name).write_text(text)
+    run('git', 'add', '.', cwd=checkout)
+    run('git', '-c', 'user.name=a', '-c', 'user.email=a@example.com', 'commit', '--message=Change', cwd=checkout)
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    """A repository whose only commit is ready to be released as 1.0.0."""
+    run('git', 'init', cwd=tmp_path)
+    commit(tmp_path, {'CHANGELOG.md': '# Changes\n\n## 1.0.0\n\nNotes.\n', 'tests/released/1.0.0.txt': 'a:b\n'})
+    return tmp_path
+
+
+def test_a_release_can_be_built_again_at_its_tag_but_not_at_a_later_commit(checkout: Path) -> None:
+    assert list(obstacles(checkout, '1.0.0')) == []
+    run('git', 'tag', 'v1.0.0', cwd=checkout)
+    assert list(obstacles(checkout, '1.0.0')) == []
+    commit(checkout, {'later': ''})
+    assert list(obstacles(checkout, '1.0.0')) == ['another commit has the tag v1.0.0']
+
+
+def test_every_obstacle_is_named_at_once(checkout: Path) -> None:
+    (checkout / 'CHANGELOG.md').write_text('# Changes\n\n## 1.1.0\n\n## 1.0.0\n\nNotes.\n')
+    assert list(obstacles(checkout, '1.1.0')) == [
+        'the checkout has changes that are not committed',
+        'CHANGELOG.md does not begin with the notes of 1.1.0',
+        'tests/released/1.1.0.txt does not record the public names',
+    ]
+
+
+def test_a_development_version_needs_no_record_of_its_names(checkout: Path) -> None:
+    commit(checkout, {'CHANGELOG.md': '# Changes\n\n## 1.1.0.dev0\n\nNotes.\n'})
+    assert list(obstacles(checkout, '1.1.0.dev0')) == []
