@@ -19,6 +19,7 @@ MADE_BY_THE_READER = {
     'kapi/kinds/GROUP/KIND.py',
     'kapi/server/handlers/rollout.py',
     'knode/pods/volumes/types/flex.py',
+    'tests/released/VERSION.txt',
 }
 GENERATED = re.compile(r'<!-- bench .*?<!-- end -->', re.DOTALL)
 """The tables of benchmarks, whose cases have names such as `kstore/get/1`."""

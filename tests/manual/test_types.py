@@ -29,6 +29,6 @@ def test_the_python_examples_of_the_manual_pass_strict_type_checking(tmp_path: P
                     text.write(code)
     files = sorted(tmp_path.glob('*.py'))
     assert files
-    argv = [sys.executable, '-m', 'mypy', '--strict', *files]
+    argv = [sys.executable, '-m', 'mypy', '--strict', *files, 'examples/signer/pod_signer.py']
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -4,6 +4,39 @@ Without `--only` the seeds are divided: of ten, four go to bare Raft cores, one 
 a store with etcd's clients too, and two to a store whose members come and go.
 Prints each failing seed with its reason, and exits non-zero if there was one. A seed replays by itself:
 `python -m tests.sim --only node --start 77 --seeds 1`.
+
+The store has five worlds. Of ten seeds, four go to `raft`, two each to `store` and `members`, and one to each other
+world.
+
+- `raft`. Runs: bare `RaftCore`s and model disks, stepped by plain calls. Faults: loss, duplicates, reordering,
+  partitions (also one way), crashes that lose unconfirmed writes, membership churn, compaction. Checkers: one leader
+  and one vote a term, log matching, leader completeness, commit rule and durability on a majority, order of
+  application, read index, acknowledgements only after a sync and kept for the term, agreement after healing, no
+  election when a cut-off member returns.
+- `node`. Runs: `Node` with log, snapshots and reads; datagrams between them. Faults: the same on the wire; lost and
+  torn writes, slow disks, sync errors. Checkers: one sequence of commands, nothing acknowledged lost or doubled,
+  fresh reads, votes remembered.
+- `store`. Runs: whole members and real clients on simulated TCP. Faults: kill with lost writes, SIGSTOP, cuts of any
+  set of hosts (clients too, also one way), split brain, zombie leader, resets, slow disk, sync error, full disk (log,
+  tables), hand-over, membership changes, wall clock jumps, compaction and small logs. Checkers: linearizability of
+  gets, puts, deletes, swaps, transactions and ends of leases (Wing & Gong, after Lowe); each revision's events follow
+  from its operation; equal results, events and state on all members; reads of the past; watches ordered, unique,
+  atomic, complete, with true previous values and bookmarks; leases expire, never early, and no later than their
+  checkpoint at the last leader change allows; every value applied once.
+- `door`. Runs: `store`, in which every second client speaks etcd's protocol, never repeats a write, and resumes
+  watches as clientv3 does. Faults: the same. Checkers: the same, on one history of both protocols; a write that got
+  `no leader` or `too many requests` was not applied.
+- `members`. Runs: `store`, and an operator who adds, promotes and removes members through the client. A new member
+  has a new id and an empty disk. Faults: the same; removed members run on. Checkers: the same; every change is
+  confirmed in the end, and a seed without one fails.
+
+Odd `store` seeds add split brains, paused leaders, full tables, small history slices and quick disks. Three in ten of
+them use long leases, and three in ten make all clients swap one key. Even `raft` seeds add late duplicates and small
+appends. Two of seven `store` seeds use long keys and nested transactions, which must wait until the store has raised
+its level. In three of eleven the members rest whenever nothing is in flight.
+
+A checker sees only the clients' history (`history.py`) and the members' record (`ledger.py`). The checkers are tested
+on histories that are known to be wrong, and the linearizability search is compared with brute force.
 """
 
 from __future__ import annotations
@@ -50,7 +83,9 @@ def cases(start: int, seeds: int, only: str | None) -> Iterator[tuple[str, int]]
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog='python -m tests.sim', description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog='python -m tests.sim', description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument('--seeds', type=int, default=100, help='how many')
     parser.add_argument('--start', type=int, default=0, help='the first one')
     parser.add_argument('--jobs', type=int, default=1, help='processes')

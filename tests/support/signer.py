@@ -1,9 +1,10 @@
-"""The signer of pod certificates that the manual shows, and the objects around it."""
+"""The signer of pod certificates among the examples, and the objects around it."""
 
 from __future__ import annotations
 
 import base64
 import contextlib
+import runpy
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -12,13 +13,11 @@ from cryptography import x509
 from kcore.meta.objects import Obj
 from kcore.tasks import start_detached, stop
 from knode.pods.volumes.keys import generate
-from tests.manual.pages import DOCS, blocks
+from scripts.imports import ROOT
 from tests.support.certificates import certificate, new_key, pem, subject_of
 
 NAME = 'example.com/pods'
-_module: dict[str, Any] = {}
-exec(blocks((DOCS / 'pod-certificates.md').read_text(), 'python')[0], _module)
-Signer = _module['Signer']
+Signer = runpy.run_path(str(ROOT / 'examples/signer/pod_signer.py'))['Signer']
 
 
 @contextlib.asynccontextmanager

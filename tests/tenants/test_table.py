@@ -24,8 +24,8 @@ LEVELS = ('privileged', 'baseline', 'restricted')
 def table():
     """The verdicts of each row at the levels. At `privileged` every trial must find the marker."""
     section = (ROOT / 'docs/security.md').read_text().partition('## What Kubeling adds')[2].partition('\n#')[0]
-    rows = [[cell.strip() for cell in line.split('|')[1:4]] for line in section.splitlines() if line.startswith('| ')]
-    return {name: ['allowed', baseline, restricted] for name, baseline, restricted in rows[1:]}
+    rows = [[cell.strip() for cell in line.split('|')[1:3]] for line in section.splitlines() if line.startswith('| ')]
+    return {name: ['allowed', verdict, verdict] for name, verdict in rows[1:]}
 
 
 def test_every_row_of_the_security_table_has_a_test_and_every_test_a_row():

@@ -2,6 +2,14 @@
 
 What schemathesis does, with hypothesis alone: every operation that a document lists, bodies that fit its schema and
 bodies that nearly do, the query parameters it names and those it leaves out.
+
+For a longer run, install schemathesis in a separate environment, and run it for each document of /openapi/v3. Lists
+with `watch=true` are reported as timeouts, and any other report is a bug.
+
+    schemathesis run $SERVER/openapi/v3/apis/apps/v1 --url $SERVER --tls-verify ca.crt --request-cert admin.crt
+      --request-cert-key admin.key -c not_a_server_error,content_type_conformance,response_schema_conformance
+      --phases examples,coverage,fuzzing -n 3 --no-shrink --continue-on-failure --suppress-health-check all
+      --request-timeout 5
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
 """Run the scheduler on a random, changing cluster and check each decision against the reference.
 
 `python -m tests.kcontrol.scheduler.reference.compare COUNT [FIRST_SEED]` checks more clusters than the test does.
+
+The tests have a slow scheduler that shares no code with the real one. On random clusters that keep changing, both
+must agree on feasible nodes, each plugin's scores, the best nodes and the victims. No parked pod may fit anywhere.
+Claims that wait for their first consumer, inline disks, devices, declared features and sampling have separate tests.
+The suite checks 200 clusters.
 """
 
 from __future__ import annotations
