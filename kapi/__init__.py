@@ -4,8 +4,6 @@ These deliberate differences from Kubernetes are too small for docs/divergences.
 
 - An amount that is rewritten in another notation (`1Gi` as `1073741824`) raises `metadata.generation`; upstream
   compares the amounts. Reason: the generation follows the stored JSON.
-- A number beyond float64 is refused even in an unknown field. An integer from 2⁶³ to 2⁶⁴ in a custom resource is not
-  rounded. Reason: the JSON parser is not Go's.
 - CEL: quantities end at 2⁶³−1, `true` and `1` are the same map key, and some errors have our own wording. The
   `authorizer`'s `labelSelector()` changes nothing. Reason: numbers and maps are Python's, and no authorizer uses
   labels.

@@ -58,9 +58,6 @@ These deliberate differences from the kubelet are too small for docs/divergences
 - The kubelet API has no `/run/…` or `/debug/…`, and only `ping` below `/healthz/`. Its `/statusz` and `/flagz` are
   only text. `POST /checkpoint/…` answers 500, Unimplemented. Reason: use `exec` to run commands; checkpoints need
   CRIU.
-- `/stats/summary` adds `cpu.windowSeconds`, and measures pods' disk usage on request, at most once a minute. Claims
-  of `hostPath` volumes have `pvcRef` and `kubelet_volume_stats_*`, as `local` ones do. Reason: metrics.k8s.io reports
-  the window, and walking directories is slow.
 """
 
 import sys
