@@ -14,13 +14,17 @@ if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
 
+class Lost(Exception):
+    """Standard output is lost, and the program has asked to know. It is no OSError, which handlers would misread."""
+
+
 class LossyFile(io.FileIO):
     """A descriptor that drops what it cannot write. Each write is tried, because a full disk may get room again."""
 
     error: OSError | None = None
     """The error of the first write that failed."""
     raises = False
-    """Whether that first error is also raised."""
+    """Whether that first error also raises `Lost`."""
 
     def write(self, data: ReadableBuffer, /) -> int:
         try:
@@ -29,7 +33,7 @@ class LossyFile(io.FileIO):
             if self.error is None:
                 self.error = e
                 if self.raises:
-                    raise
+                    raise Lost from e
             return memoryview(data).nbytes
 
 
@@ -40,7 +44,7 @@ def outlive_readers() -> None:
 
 
 def require_reader() -> None:
-    """Let the first failed write to standard output raise again. This is for a program whose only work is to print."""
+    """Let the first failed write to standard output raise `Lost`. This is for a program whose only work is to print."""
     if file := _file_of(sys.stdout):
         file.raises = True
 

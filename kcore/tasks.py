@@ -118,7 +118,7 @@ async def stop(*tasks: asyncio.Task[Any] | None) -> None:
 
 
 async def until_signalled(main: Coroutine[Any, Any, object]) -> int:
-    """Run `main` until it ends or the process gets SIGTERM or SIGINT, then cancel it and wait for it.
+    """Run `main` until it ends or the process gets SIGTERM, SIGINT or SIGHUP, then cancel it and wait for it.
 
     Returns the process's exit code: 0 after a signal or a clean return, EXIT_DAMAGED or 1 when `main` died.
     """
@@ -126,6 +126,13 @@ async def until_signalled(main: Coroutine[Any, Any, object]) -> int:
     task = loop.create_task(main, name='main')
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, task.cancel)
+
+    def hang_up() -> None:
+        if not task.cancelling():  # a terminal that closes causes two signals, and a second one would cut the clean-up
+            task.cancel()
+
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under `nohup`
+        loop.add_signal_handler(signal.SIGHUP, hang_up)
     return await exit_code(task)
 
 

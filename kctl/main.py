@@ -15,9 +15,11 @@ from typing import Any
 
 import click
 
-from kcore import KUBERNETES, __version__, imports
+from kcore import KUBERNETES, __version__, imports, output
 from kcore.meta.gvk import BadNameError
+from kcore.terminal import Terminal
 from kctl.errors import CliError, Failures, Refused, Unreachable
+from kctl.terminal import adapt_to
 from kctl.verbs.lib.flags import for_click
 from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
 from kctl.verbs.lib.suggestions import Commands, with_advice
@@ -101,6 +103,8 @@ class Verbs(Commands):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[0] in KUBECTLS:
             raise CliError(f'`{args[0]}` is for kubectl, which takes the same kubeconfig; kctl has not got it')
+        if isinstance(ctx.obj, Terminal):
+            adapt_to(args)
         return super().resolve_command(ctx, args)
 
 
@@ -114,10 +118,19 @@ def cli(ctx: click.Context, /, **flags: Any) -> None:
 
 
 def main(args: Sequence[str] | None = None) -> int:
-    """Run; returns the exit code. Errors are printed in one line on standard error."""
-    words = list(sys.argv[1:] if args is None else args)
+    """Run a command, and return the exit code. Errors are printed in one line on standard error.
+
+    args:  the command line. Without it, this is the process's own program, and takes charge of the terminal.
+    """
+    if args is not None:
+        return _run(list(args), None)
+    terminal = Terminal()
+    return terminal.exit_code(_run(sys.argv[1:], terminal))
+
+
+def _run(words: list[str], terminal: Terminal | None) -> int:
     try:
-        outcome = cli.main(args=words, prog_name='kctl', standalone_mode=False)
+        outcome = cli.main(args=words, prog_name='kctl', standalone_mode=False, obj=terminal)
     except click.exceptions.NoArgsIsHelpError as e:
         print(e.format_message())
         return 0
@@ -134,10 +147,8 @@ def main(args: Sequence[str] | None = None) -> int:
         return _fail(with_advice(str(e), words))
     except (KeyboardInterrupt, click.Abort):
         return 130
-    except BrokenPipeError:
-        # The reader (head, less) has gone; the interpreter must not complain when it flushes at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 141
+    except output.Lost:
+        return 0  # `Terminal.exit_code` reports it
     except Exception as e:
         # A fault of this program, or an answer that no server should give: never a traceback in a person's face.
         if os.environ.get('KCTL_TRACEBACK'):

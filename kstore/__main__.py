@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import sys
 
-from kcore import imports
+from kcore import imports, output
+from kcore.terminal import Terminal
 
 with imports.quickly():
     from kcore import process
@@ -43,14 +44,19 @@ def _takes_etcd_flags(argv: list[str], default: bool) -> bool:
 
 def script() -> int:
     """The command `kstore`."""
+    return _program(like_etcd=True)
+
+
+def _program(*, like_etcd: bool) -> int:
+    terminal = Terminal()
     try:
-        return main(sys.argv[1:], like_etcd=True)
+        code = main(sys.argv[1:], like_etcd=like_etcd)
     except KeyboardInterrupt:  # while modules are still being loaded
-        return 130
+        code = 130
+    except output.Lost:
+        code = 0  # `Terminal.exit_code` reports it
+    return terminal.exit_code(code)
 
 
 if __name__ == '__main__':
-    try:
-        sys.exit(main(sys.argv[1:]))
-    except KeyboardInterrupt:
-        sys.exit(130)
+    sys.exit(_program(like_etcd=False))

@@ -7,13 +7,13 @@ import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
 
+from kcore.terminal import SIGNALLED
+
 FROM_KEYS = frozenset({signal.SIGINT, signal.SIGQUIT})
 FORWARDED = FROM_KEYS | {signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
 AWAITED = FORWARDED | {signal.SIGCHLD}
 SI_KERNEL = 0x80
 """The `si_code` of a signal from the terminal. Source: sigaction(2) of Linux."""
-SIGNALLED = 128
-"""Shells report this plus the signal's number as the exit code of a signalled command."""
 
 
 def exit_on_signals() -> None:

@@ -30,8 +30,7 @@ PATIENCE_S = 20.0
 
 
 def say(text: str) -> None:
-    with contextlib.suppress(OSError):  # the terminal may be gone
-        print(text, flush=True)
+    print(text, flush=True)
 
 
 def start(layout: MachineLayout, env: Env) -> None:

@@ -10,6 +10,7 @@ import click
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kcore.terminal import heed_hangup
 from kctl.durations import seconds
 from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags
@@ -68,6 +69,7 @@ def command(session: Session, **options: Any) -> None:
     if not targets and not session.failures:
         say('No resources found')
     if options['wait'] and options['dry_run'] == 'none' and not session.failures:
+        heed_hangup()
         _await_gone(session, deleted, deadline)
 
 

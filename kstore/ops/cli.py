@@ -18,6 +18,7 @@ from kcore import log
 from kcore.config import split_address
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, Identity
+from kcore.output import require_reader
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kstore.model import (
@@ -102,6 +103,7 @@ async def delete(client: StoreClient, args: argparse.Namespace, out: Output) -> 
 
 
 async def watch(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
+    require_reader()
     start, end = _span(args)
     async with client.watch(start, end, revision=args.rev, prev_kv=args.prev) as stream:
         async for batch in stream:

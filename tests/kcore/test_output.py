@@ -51,4 +51,4 @@ def test_a_program_that_only_prints_gets_the_error_once():
     with open(pipe_without_reader(), 'wb') as out:
         done = subprocess.run(argv, stdout=out, stderr=subprocess.PIPE, text=True, check=False)
     assert done.returncode == 1, done.stderr
-    assert done.stderr.count('BrokenPipeError') == 1, done.stderr
+    assert done.stderr.count('kcore.output.Lost') == 1, done.stderr

@@ -202,7 +202,7 @@ def _sentence(e: BaseException) -> str:
         from kstore.errors import StoreError  # noqa: PLC0415
         from kstore.raft.errors import LogCorrupt  # noqa: PLC0415
 
-    if isinstance(e, OSError) and e.strerror and not isinstance(e, BrokenPipeError):
+    if isinstance(e, OSError) and e.strerror:
         return f'{e.filename}: {e.strerror}.' if e.filename else f'{e.strerror}.'
     return (
         str(e) if isinstance(e, ClusterError | ClientError | JoinError | StoreError | StorageError | LogCorrupt) else ''
