@@ -160,6 +160,8 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice
     door = Door(low_level, tls, server.fairness.turns)
     try:
         port = await door.open(server.env.net, host, port, shared=config.permit_port_sharing)
+        if config.common_listen:
+            await door.open(server.env.net, *split_address(config.common_listen), shared=True)
         bound = f'{config.listen.rpartition(":")[0]}:{port}'
         server.config = config.model_copy(update={'listen': bound})  # the next server of this process keeps the port
         address = config.advertise or f'{host}:{port}'

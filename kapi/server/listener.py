@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import ssl
-from collections.abc import Sequence
 from typing import Any, NoReturn, cast
 
 import structlog
@@ -125,7 +124,7 @@ class Door:
 
     def __init__(self, listener: Listener, tls: ssl.SSLContext, turns: LoopBudget) -> None:
         self._listener, self._tls, self._turns = listener, tls, turns
-        self._acceptors: Sequence[Acceptor] = ()
+        self._acceptors: list[Acceptor] = []
         self._handshakes = 0
         self._arrived: set[Incoming] = set()
         """Connections that are accepted, but not yet owned by a transport."""
@@ -133,8 +132,9 @@ class Door:
 
     async def open(self, net: Network, host: str, port: int, *, shared: bool = False) -> int:
         """Bind to all addresses of `host`, and return the port. Raises OSError."""
-        self._acceptors = await net.bind(host, port, shared=shared)
-        return self._acceptors[0].address[1]
+        bound = await net.bind(host, port, shared=shared)
+        self._acceptors += bound
+        return bound[0].address[1]
 
     async def run(self) -> None:
         """Accept connections until cancelled."""

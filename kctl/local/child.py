@@ -19,14 +19,19 @@ STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The signals at which the supervisor stops all components in order."""
 
 
-def leave_supervisor(log: Path, *kept: int) -> LogFile:
-    """In the forked child: drop the supervisor's session, signal handlers and descriptors, and write to the log."""
+def detach(*kept: int) -> None:
+    """In the forked child: drop the supervisor's session and signal handlers, and its descriptors except `kept`."""
     os.setsid()
     signal.set_wakeup_fd(-1)
     for number in (*STOP_SIGNALS, signal.SIGCHLD, signal.SIGIO):
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     close_all_but(*kept)
+
+
+def leave_supervisor(log: Path, *kept: int) -> LogFile:
+    """In the forked child: detach from the supervisor, and write to the log from now on."""
+    detach(*kept)
     sys.stdout = sys.stderr = file = LogFile(log, STDERR)
     return file
 

@@ -190,9 +190,11 @@ def check_ports(layout: Layout, components: Iterable[Component]) -> None:
             addresses.append(layout.store_http(component.number))
         if component.role == 'node':
             addresses += [(addresses[0][0], layout.agent_port(port)) for port in (HEALTHZ_PORT, DNS_PORT)]
-        for address in addresses:
+        common = [layout.common_api] if component.role == 'api' and layout.in_terminals else []
+        for address in addresses + common:
             with socket.socket() as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, address in common)
                 try:
                     probe.bind(address)
                 except OSError as e:

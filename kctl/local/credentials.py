@@ -16,7 +16,7 @@ from kcore import goyaml
 RENEW_BEFORE_DAYS = 30
 """A leaf is renewed this many days before it expires, and an authority when a new leaf might outlast it."""
 ALIAS = 'kubeling'
-"""Context of the first API server in every kubeconfig; the second one's is `kubeling-2`."""
+"""The short name of the default context in every kubeconfig. The second API server's context is `kubeling-2`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +37,12 @@ def kubeconfig(
     user: str,
     *,
     name: str = ALIAS,
+    first_alone: str = '',
 ) -> bytes:
     """A kubeconfig with everything inline; the server that answers is found among all of the cluster.
 
     name:  of the cluster. The context for its first server has it, too, those for the others are `<name>.2`, …
+    first_alone:  the first server's own URL, if all servers share `servers[0]`. Its context is `<name>.1`.
 
     The contexts `kubeling`, `kubeling-2`, … stand for the same: short names, good as long as no other file is merged.
     """
@@ -48,9 +50,11 @@ def kubeconfig(
     def encode(pem: bytes) -> str:
         return base64.b64encode(pem).decode()
 
-    numbers = range(2, len(servers) + 1)
-    names = [name, *(f'{name}.{n}' for n in numbers)]
-    aliases = [ALIAS, *(f'{ALIAS}-{n}' for n in numbers)]
+    numbered = {1: first_alone} if first_alone else {}
+    numbered.update(enumerate(servers[1:], start=2))
+    urls = [servers[0], *numbered.values()]
+    names = [name, *(f'{name}.{n}' for n in numbered)]
+    aliases = [ALIAS, *(f'{ALIAS}-{n}' for n in numbered)]
     contexts = dict(zip(names, names, strict=True)) | dict(zip(aliases, names, strict=True))
     user = f'{user}@{name}'
     shared = {'certificate-authority-data': encode(authority_pem), 'extensions': extensions(servers)}
@@ -58,7 +62,7 @@ def kubeconfig(
         'apiVersion': 'v1',
         'kind': 'Config',
         'current-context': name,
-        'clusters': [{'name': n, 'cluster': {'server': s, **shared}} for n, s in zip(names, servers, strict=True)],
+        'clusters': [{'name': n, 'cluster': {'server': s, **shared}} for n, s in zip(names, urls, strict=True)],
         'contexts': [{'name': n, 'context': {'cluster': c, 'user': user}} for n, c in contexts.items()],
         'users': [
             {

@@ -26,6 +26,7 @@ from kctl.local.processes import call_oneself, redirect
 from kctl.local.progress import Progress
 from kctl.local.single_supervisor import SingleSupervisor
 from kctl.local.supervisor import Supervisor
+from kctl.local.terminal_supervisor import TerminalSupervisor
 from kctl.local.upkeep import LocalUpkeep, Report
 from knode.node.linux.host import close_all_but
 
@@ -53,8 +54,14 @@ def _supervise(
     with claims.held(layout, env) as claim, clusters.post(layout, name, env):
         claimed()
         upkeep = LocalUpkeep(layout, env, report, machine)
-        kind = SingleSupervisor if layout.single_process else Supervisor
+        kind = _kind_of_supervisor(layout)
         kind(layout, list(components), env, report, upkeep, ties=dict(ties or {}), kept=(claim,)).run()
+
+
+def _kind_of_supervisor(layout: Layout) -> type[Supervisor]:
+    if layout.in_terminals:
+        return TerminalSupervisor
+    return SingleSupervisor if layout.single_process else Supervisor
 
 
 @dataclass(frozen=True, slots=True)

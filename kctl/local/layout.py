@@ -146,6 +146,16 @@ class Layout:
         return self.apis > 0
 
     @property
+    def in_terminals(self) -> bool:
+        """Whether `kctl cluster server` runs it. Each API server then listens at its own port and at `common_api`."""
+        return self.apis > 1 and not self.shared_api_port
+
+    @property
+    def common_api(self) -> tuple[str, int]:
+        """The address at which a cluster in terminals answers, whichever of its API servers run."""
+        return self._port('api', 1)
+
+    @property
     def is_private(self) -> bool:
         return self.pod_network == PRIVATE
 
@@ -223,6 +233,8 @@ class Layout:
     def address(self, role: Role, n: int) -> tuple[str, int]:
         """Where member `n` (from 1) of a role serves its clients."""
         match role:
+            case 'api' if n == 1 and self.in_terminals:  # the first port is the common one
+                return self._port('api', self.apis + 1)
             case 'api' | 'coordinator':
                 return self._port('api', 1 if self.shared_api_port else n)
             case 'store':
@@ -272,7 +284,11 @@ class Layout:
         return self.data / 'kubeconfig'
 
     def api_urls(self) -> list[str]:
-        return list(dict.fromkeys(f'https://{join(self.address("api", n))}' for n in range(1, self.apis + 1)))
+        """The URL of each API server, then the one that they have in common, if that is another."""
+        addresses = [self.address('api', n) for n in range(1, self.apis + 1)]
+        if self.in_terminals:
+            addresses.append(self.common_api)
+        return [f'https://{join(address)}' for address in dict.fromkeys(addresses)]
 
     def log(self, component: str) -> Path:
         return self.data / 'logs' / f'{component}.log'

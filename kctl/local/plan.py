@@ -75,6 +75,8 @@ def _private_flag(layout: Layout) -> dict[str, str]:
 
 def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
     """Where the components besides the node agents listen."""
+    if layout.in_terminals:
+        yield layout.common_api
     for component in everyone(layout):
         if component.role not in ('node', 'simulator'):
             yield layout.address(component.role, component.number)
@@ -306,6 +308,7 @@ class Plan:
             **_private_flag(lay),
             **_programs_flag(lay),
             **(_sharing_flags(n) if lay.shared_api_port else {}),
+            **({'common-listen': join(lay.common_api)} if lay.in_terminals else {}),
         }
 
     def _manager_flags(self, n: int) -> dict[str, str]:
@@ -373,7 +376,9 @@ class Plan:
         return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
     def _admin_urls(self) -> list[str]:
-        return self._layout.api_urls()
+        """The servers of a person's kubeconfig. In terminals, the common address takes the place of the first."""
+        urls = self._layout.api_urls()
+        return [urls[-1], *urls[1:-1]] if self._layout.in_terminals else urls
 
     def personal_kubeconfig(self, user: str) -> bytes:
         """An administrator's kubeconfig, with a new certificate that is not tied to any server."""
@@ -382,7 +387,7 @@ class Plan:
         return kubeconfig(self._public_urls(), authority.certificate_pem, *pair, user, name=self._layout.context)
 
     def _public_urls(self) -> list[str]:
-        return self._layout.api_urls()
+        return self._admin_urls()
 
     def _write_kubeconfig(self, leaf: Leaf, *, people: bool = False) -> None:
         lay, disk = self._layout, self._env.disk
@@ -394,6 +399,7 @@ class Plan:
             disk.read(key),
             leaf.user,
             name=lay.context,
+            first_alone=lay.api_urls()[0] if people and lay.in_terminals else '',
         )
         path = lay.kubeconfig if people else lay.pki / f'{leaf.name}.kubeconfig'
         if people or not disk.exists(path) or disk.read(path) != text:  # a write waits for the disk twice

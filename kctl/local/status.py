@@ -24,6 +24,7 @@ from kctl.local.capabilities import tables
 from kctl.local.components import SHARED_PROCESS, Component, everyone, name_of
 from kctl.local.credentials import RENEW_BEFORE_DAYS
 from kctl.local.layout import ClusterError, Layout, join
+from kctl.local.narration import holder_of
 from kctl.local.plan import Plan
 from kctl.local.processes import running
 from kctl.printers import aligned
@@ -62,12 +63,9 @@ async def lease_holder(layout: Layout, lease: str, env: Env) -> str | None:
             asyncio.timeout(ASK_TIMEOUT_S),
             Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client,
         ):
-            spec = (await client.get(LEASES, lease, LEASE_NAMESPACE)).get('spec', {})
+            return holder_of(await client.get(LEASES, lease, LEASE_NAMESPACE)) or None
     except (ClientError, TimeoutError):
         return None
-    holder = str(spec.get('holderIdentity') or '')
-    # An identity may carry a suffix that tells two lives of a process apart: manager-1_4f2a….
-    return holder.partition('_')[0] or None
 
 
 async def capabilities(layout: Layout, env: Env) -> list[str]:

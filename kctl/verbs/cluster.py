@@ -235,15 +235,15 @@ def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> 
     layout = cluster.shape(data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, **more)
     if wish:  # else the wish of another terminal stands
         release.leave(layout, wish, env, new=Layout.load(layout.data, env) is None)
-    began = env.clock.monotonic()
 
     def report(what: str, component: str, detail: str) -> None:
-        print(f'{env.clock.monotonic() - began:7.1f} s  {component} {what} {detail}'.rstrip(), flush=True)
+        sentence = ' '.join(word for word in (component, what, detail) if word)
+        print(f'{env.clock.wall().astimezone():%H:%M:%S}  {sentence}', flush=True)
 
-    context = 'kubeling' if machine == 1 else f'kubeling-{machine}'
     print(f'Machine {machine} of 3. The cluster serves as soon as two of them run; Ctrl-C stops this one.')
     print('All three run on this computer, in one data directory. For separate computers, use `kctl server`.')
-    print(f'  kubectl --kubeconfig {hints.shown(layout.kubeconfig)} --context {context} get nodes\n', flush=True)
+    print(f'  export KUBECONFIG={hints.shown(layout.kubeconfig)}')
+    print(f'  kubectl get nodes    # asks any machine; --context kubeling-{machine} asks this one\n', flush=True)
     launch.supervise(layout, machine, env, report)
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
-import signal
-import subprocess
+import json
 import sys
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
+import psutil
 import pytest
 
 from kclient.api import Client
@@ -19,83 +20,89 @@ from kclient.kubeconfig import load
 from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS
+from kcore.meta.objects import is_pod_ready
+from kctl.local import pods
+from kctl.local.processes import survivors
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.hush import hushed, leaks
+from tests.support.terminals import Window
+from tests.support.waiting import WITHIN_S, until_sync
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
 
 class Machines:
-    """Three `kctl cluster server` processes on one data directory."""
+    """Three terminals that each run `kctl cluster server` on one data directory."""
 
     def __init__(self, cluster: LocalCluster) -> None:
         self.cluster = cluster
-        self.running: dict[int, subprocess.Popen[str]] = {}
+        self.windows: dict[int, Window] = {}
 
-    def start(self, n: int) -> None:
-        self.running[n] = subprocess.Popen(
-            [
-                sys.executable, '-m', 'kctl', 'cluster', 'server', str(n),
-                '--data-dir', str(self.cluster.data), '--port-base', str(self.cluster.port_base),
-            ],
-            cwd=ROOT, env=self.cluster.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        )  # fmt: skip
+    def start(self, *numbers: int) -> None:
+        where = ('--data-dir', str(self.cluster.data), '--port-base', str(self.cluster.port_base))
+        for n in numbers:
+            self.windows[n] = Window(self.cluster.environment)
+            self.windows[n].run([sys.executable, '-m', 'kctl', 'cluster', 'server', str(n), *where])
+        for n in numbers:
+            self.windows[n].shows(f'api-{n} ready', f'node-{n} ready', f'manager-{n} ready', 'leads the store')
 
-    def until_ready(self, n: int) -> None:
-        out = self.running[n].stdout
-        assert out is not None
-        seen = []
-        missing = {f'api-{n} ready', f'node-{n} ready'}
-        for line in out:
-            seen.append(line)
-            missing = {m for m in missing if m not in line}
-            if not missing:
-                return
-        raise AssertionError(''.join(seen))
+    def ready_pods(self) -> list[str]:
+        """The nodes of the pods that are Ready."""
+        found = json.loads(self.cluster.kubectl('get', 'pods', '-o', 'json').stdout)['items']
+        return [pod['spec']['nodeName'] for pod in found if is_pod_ready(pod)]
 
-    def stop(self, n: int, number: signal.Signals) -> str:
-        process = self.running.pop(n)
-        process.send_signal(number)
-        out, _ = process.communicate(timeout=60)
-        return out
+    def shims(self) -> list[psutil.Process]:
+        return list(pods.running(self.cluster.data, ('node-1', 'node-2', 'node-3'), Env.real()))
 
 
 @pytest.fixture
 def machines(new_cluster: Callable[[], LocalCluster]) -> Iterator[Machines]:
     three = Machines(new_cluster())
-    for n in (1, 2, 3):
-        three.start(n)
-    for n in (1, 2, 3):
-        three.until_ready(n)
-    yield three
-    for process in three.running.values():
-        process.terminate()  # all at once: the last ones have no quorum to report to
-    for n in list(three.running):
-        three.stop(n, signal.SIGTERM)
+    try:
+        three.start(1, 2, 3)
+        yield three
+    finally:
+        for window in three.windows.values():
+            window.close()
 
 
-def test_two_machines_take_over_from_a_third_that_stops(machines: Machines) -> None:
+@pytest.mark.parametrize('closed', [1, 2, 3])
+def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(machines: Machines, closed: int) -> None:
     cluster = machines.cluster
+    others = [n for n in (1, 2, 3) if n != closed]
     cluster.kubectl('wait', 'nodes', '--all', '--for=condition=Ready', '--timeout=60s')
     cluster.kubectl('apply', '-f', str(ROOT / 'examples' / 'hello.yaml'))
     cluster.kubectl('scale', 'deployment', 'hello', '--replicas=6')
-    cluster.kubectl('rollout', 'status', 'deployment/hello', '--timeout=60s')
+    before = until_sync(machines.ready_pods, lambda nodes: len(nodes) == 6, every_s=0.25)
+    assert f'node-{closed}' in before
 
-    machines.stop(1, signal.SIGHUP)  # what a closed terminal sends
-    other = ('--context', 'kubeling-2')
-    cluster.kubectl(*other, 'create', 'configmap', 'written-to-two', '--from-literal=a=b')
-    # Six pods are Available again although a machine's worth of them is gone.
-    cluster.kubectl(*other, 'rollout', 'status', 'deployment/hello', '--timeout=80s')
-    cluster.kubectl(*other, 'wait', 'deployment/hello', '--for=jsonpath={.status.availableReplicas}=6', '--timeout=80s')
-    placed = cluster.kubectl(
-        *other, 'get', 'pods', '--field-selector=status.phase=Running', '-o', 'jsonpath={.items[*].spec.nodeName}'
-    )
-    assert set(placed.stdout.split()) == {'node-2', 'node-3'}
+    began = time.monotonic()
+    machines.windows[closed].close()
+    until_sync(machines.ready_pods, lambda nodes: len(nodes) == 6 and f'node-{closed}' not in nodes, every_s=0.25)
+    print(f'The pods of terminal {closed} were Ready elsewhere after {time.monotonic() - began:.1f} s.')
+    for n in others:
+        machines.windows[n].shows(
+            f'store-{closed} is lost; the store has 2 of 3 members',
+            f'node-{closed} is not Ready',
+            f'of hello moved from node-{closed} to node-',
+        )
+    for attempt in range(3):
+        cluster.kubectl('create', 'configmap', f'written-{attempt}')
     assert cluster.kctl('exec', 'deploy/hello', '--', 'echo', 'failed over').stdout == 'failed over\n'
+    assert 'refused' in cluster.kubectl('--context', f'kubeling-{closed}', 'get', 'nodes', check=False).stderr
 
-    machines.start(1)
-    machines.until_ready(1)
-    cluster.kubectl('wait', 'node/node-1', '--for=condition=Ready', '--timeout=60s')
+    machines.start(closed)
+    machines.windows[others[0]].shows(f'store-{closed} is back; the store has 3 of 3 members')
+    for n in (1, 2, 3):
+        cluster.kubectl('--context', f'kubeling-{n}', 'get', 'configmap', 'written-2')
+
+    started = [*cluster.processes(), *(p for shim in machines.shims() for p in (shim, *shim.children(recursive=True)))]
+    for n in others:
+        machines.windows[n].close()
+    machines.windows[closed].shows('the majority is lost')
+    machines.windows[closed].close()
+    assert survivors(started, WITHIN_S) == []
+    assert cluster.processes() == []
 
 
 def test_the_same_machine_cannot_run_twice(machines: Machines) -> None:

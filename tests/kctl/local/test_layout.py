@@ -90,7 +90,8 @@ def test_api_processes_share_one_port_until_their_number_is_changed(tmp_path: Pa
     kept = start(tmp_path)
     assert (kept.apis, kept.api_urls()) == (16, ['https://127.0.0.1:6443'])
     assert start(tmp_path, api_processes=1) == Layout(tmp_path)
-    assert len(start(tmp_path, machines=3).api_urls()) == 3
+    ports = [url.rpartition(':')[2] for url in start(tmp_path, machines=3).api_urls()]
+    assert ports == ['6446', '6444', '6445', '6443']
 
 
 def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> None:
