@@ -9,12 +9,15 @@ from __future__ import annotations
 import argparse
 import asyncio
 import statistics
+from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 
 from bench import put
 from bench.common import Target, cpu_s, kstore
+from bench.figures import reporting
 from kcore import log
-from scripts.lab import guard
+from scripts.lab import guard, progress
 
 CLIENTS = (1, 100, 1000)
 STARTS = 3
@@ -31,16 +34,25 @@ def one_round(target: Target, clients: int, seconds: float, prefix: str) -> tupl
     return puts, (sum(map(cpu_s, target.pids)) - before) / puts
 
 
-def ratios(other: Path, clients: int, rounds: int, seconds: float) -> list[tuple[float, float]]:
-    found = []
+def ratios(other: Path, clients: int, rounds: int, seconds: float) -> Iterator[tuple[float, float]]:
     for start in range(STARTS):
+        progress.step(f'{clients} clients')
         with kstore() as ours, kstore(checkout=other) as theirs:
             for n in range(rounds):
                 order = 1 if (start + n) % 2 else -1
                 measured = [one_round(target, clients, seconds, f'{n}.') for target in (ours, theirs)[::order]]
                 mine, its = measured[::order]
-                found.append((mine[0] / its[0], mine[1] / its[1]))
-    return found
+                yield mine[0] / its[0], mine[1] / its[1]
+
+
+def report(clients: int, rounds: Sequence[tuple[float, float]]) -> None:
+    if guard.stopped():
+        print(f'partial: {len(rounds)} rounds of {clients} clients')
+    if len(rounds) < 2:
+        return
+    for name, values in zip(('puts/s', "members' CPU per put"), zip(*rounds, strict=True), strict=True):
+        low, median, high = statistics.quantiles(values)
+        print(f'{clients:4} clients  {name:20}  ×{median:.3f}  (quartiles {low:.3f} to {high:.3f})', flush=True)
 
 
 def main() -> None:
@@ -56,11 +68,12 @@ def main() -> None:
         parser.error('--clients, --rounds and --seconds take positive numbers')
     guard.begin('bench')
     log.setup('bench', level='error')
-    for clients in args.clients:
-        rounds = ratios(args.checkout, clients, args.rounds, args.seconds)
-        for name, values in zip(('puts/s', "members' CPU per put"), zip(*rounds, strict=True), strict=True):
-            low, median, high = statistics.quantiles(values)
-            print(f'{clients:4} clients  {name:20}  ×{median:.3f}  (quartiles {low:.3f} to {high:.3f})', flush=True)
+    with progress.shown():
+        progress.plan(STARTS * len(args.clients), 3 + 2 * args.rounds * (args.seconds + FLUSH_S))
+        for clients in args.clients:
+            rounds: list[tuple[float, float]] = []
+            with reporting(partial(report, clients, rounds)):
+                rounds += ratios(args.checkout, clients, args.rounds, args.seconds)
 
 
 if __name__ == '__main__':

@@ -11,7 +11,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 from urllib.parse import urlsplit
 
-from bench.common import Figures, Settings, emit, now
+from bench.common import Settings, now
+from bench.figures import Figures, emit
 from kapi.authn.keys import FixedKeys, key_set, new_key
 from kapi.authn.service_account import ServiceAccountTokens
 from kapi.authn.tokens import Tokens
@@ -95,9 +96,11 @@ async def per_second(call: Call, seconds: float, env: Env) -> float:
 def run(settings: Settings) -> None:
     env = Env.real(seed=1)
     cache = loaded(env)
-    for case, call in cases(cache, env).items():
+    calls = cases(cache, env)
+    settings.plan(len(calls), settings.seconds / 4)
+    for case, call in calls.items():
         figures = Figures()
-        for _ in range(settings.runs):
+        for _ in settings.runs_of(case):
             rate = asyncio.run(per_second(call, settings.seconds / 4, env))
             figures.add(decisions_per_s=rate, us_per_decision=1e6 / rate)
         emit('authz', case, figures)

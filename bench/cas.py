@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from bench.common import VALUE, Figures, Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, split
 from bench.drivers import Driver
+from bench.figures import Figures
 
 KEY = b'cas'
 

@@ -24,7 +24,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from multidict import CIMultiDict
 
 from bench.api import PODS, pod
-from bench.common import Figures, Settings, emit, now
+from bench.common import Settings, now
+from bench.figures import Figures, emit
 from kapi import requestinfo
 from kapi.admission.chain import Attributes, Chain
 from kapi.config import ApiConfig
@@ -38,6 +39,7 @@ from kcore import tasks
 from kcore.env import Env
 from kctl.local.credentials import Leaf
 from kctl.local.pki import Authority
+from scripts.lab import progress
 
 CALLS, SMOKE_CALLS = 3_000, 30
 WARM_CALLS = 20
@@ -194,6 +196,6 @@ def cases() -> dict[str, tuple[Make, int]]:
 
 
 def run(settings: Settings) -> None:
-    for case, (make, wanted) in cases().items():
+    for case, (make, wanted) in progress.steps(cases().items(), 4, '{0[0]}'):
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(measure(settings, case, make, wanted))

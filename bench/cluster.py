@@ -14,9 +14,11 @@ from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
 
-from bench.common import Figures, Settings, emit, rss_mb
+from bench.common import Settings, rss_mb
+from bench.figures import Figures, emit
 from kcore.meta.gvk import CONFIGMAPS
 from kctl import testing
+from scripts.lab import progress
 
 TESTS = """
 import json, time, pytest
@@ -92,9 +94,15 @@ async def copies(objects: int, runs: int) -> None:
 
 
 def run(settings: Settings) -> None:
-    for fixture in ('cluster',) if settings.smoke else ('cluster', 'shared_cluster'):
+    fixtures = ('cluster',) if settings.smoke else ('cluster', 'shared_cluster')
+    progress.plan(len(fixtures), 4)
+    progress.plan(2, 12)
+    for fixture in fixtures:
+        progress.step(f'the fixture {fixture}')
         under_pytest(fixture, 2 if settings.smoke else 10)
     gc.freeze()  # as the plugin does
+    progress.step('many clusters')
     testing.run(many(2 if settings.smoke else 50))
     gc.collect()
+    progress.step('copies')
     testing.run(copies(10, 1) if settings.smoke else copies(1000, 5))

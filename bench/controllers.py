@@ -13,7 +13,8 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, Settings, emit, now
+from bench.common import Settings, now
+from bench.figures import Figures, emit
 from kclient.api import Client
 from kclient.informer import Informer
 from kclient.kubeconfig import load
@@ -21,6 +22,7 @@ from kcore.env import Env
 from kcore.meta.gvk import REPLICASETS
 from kcore.meta.objects import Obj
 from kcore.tasks import start
+from scripts.lab import progress
 from scripts.lab.localcluster import cluster
 
 PODS_EACH = 10
@@ -100,6 +102,7 @@ def _converged(informer: Informer, sets: int) -> bool:
 
 def run(settings: Settings) -> None:
     sets, idle_s = (10, 1.0) if settings.smoke else (SETS, 10 * settings.seconds)
+    progress.only_step(f'{sets} ReplicaSets', 5 + sets / 15 + idle_s)
     with cluster('--port-base', str(PORT_BASE), '--stores', '1', '--nodes', '1') as data:
         figures = asyncio.run(measure(data, sets, idle_s))
     emit('controllers', f'{sets} ReplicaSets × {PODS_EACH}', figures)

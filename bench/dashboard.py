@@ -15,7 +15,9 @@ import psutil
 from playwright.sync_api import Browser, BrowserContext, Page
 
 from bench.api import PODS, Server, connected, pod, request, serving
-from bench.common import Figures, Settings, emit, now
+from bench.common import Settings, now
+from bench.figures import Figures, emit
+from scripts.lab import progress
 from scripts.lab.browser import chromium
 
 CHANGES_PER_S = 50
@@ -110,6 +112,8 @@ def watched(browser: Browser, server: Server, pods: int, tabs: int, seconds: flo
 
 def run(settings: Settings) -> None:
     sizes, tabs = ((250,), 1) if settings.smoke else ((1_000, 10_000), 10)
+    settings.plan(len(sizes), 8)
+    progress.plan(2, settings.seconds + 8)
     with tempfile.TemporaryDirectory(prefix='bench-') as directory, chromium() as browser:
         tokens = Path(directory) / 'tokens.csv'
         tokens.write_text('bench,bench,1,"system:masters"\n')
@@ -117,9 +121,10 @@ def run(settings: Settings) -> None:
             for present, pods in zip((0, *sizes), sizes, strict=False):
                 send(server, (request('POST', PODS, pod(f'pod-{i}')) for i in range(present, pods)))
                 figures = Figures()
-                for _ in range(settings.runs):
+                for _ in settings.runs_of(f'{pods} pods'):
                     one_tab(browser, server, pods, figures)
                 emit('dashboard', f'{pods} pods', figures)
             for count in (0, tabs):
+                progress.step(f'{count} tabs')
                 figures = watched(browser, server, sizes[-1], count, settings.seconds)
                 emit('dashboard', f'{count} tabs, {CHANGES_PER_S} changes/s', figures)

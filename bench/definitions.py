@@ -17,7 +17,8 @@ import orjson
 import uvloop
 
 from bench.api.harness import Connection, Server, connected, request, serving
-from bench.common import Figures, Settings, emit, now, percentile
+from bench.common import Settings, now, percentile
+from bench.figures import Figures, emit_each, reporting
 from kcore.meta.gvk import CRDS
 from kcore.meta.objects import Obj
 
@@ -96,11 +97,14 @@ async def _measure(server: Server, numbers: Iterator[int], case: tuple[int, int,
 
 def run(settings: Settings) -> None:
     found = {name: Figures() for name in CASES if settings.wants('definitions', name)}
-    for _ in range(settings.runs if found else 0):
-        with tempfile.TemporaryDirectory(prefix='bench-') as home, serving('memory://', Path(home)) as (server, _took):
-            numbers = count(1)
-            for name, figures in found.items():
-                case = (min(CASES[name][0], 2), 1, 0) if settings.smoke else CASES[name]
-                uvloop.run(_measure(server, numbers, case, figures))
-    for name, figures in found.items():
-        emit('definitions', name, figures)
+    if not found:
+        return
+    settings.plan(len(found), 3)
+    with reporting(lambda: emit_each('definitions', found)):
+        for run in range(settings.runs):
+            with tempfile.TemporaryDirectory(prefix='bench-') as home, serving('memory://', Path(home)) as (server, _):
+                numbers = count(1)
+                for name, figures in found.items():
+                    settings.step(name, run)
+                    case = (min(CASES[name][0], 2), 1, 0) if settings.smoke else CASES[name]
+                    uvloop.run(_measure(server, numbers, case, figures))

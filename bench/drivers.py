@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import secrets
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Protocol, Self
@@ -17,6 +18,7 @@ from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.etcd.client import Client, Stream
 from kcore.network.grpc.status import GrpcError
+from kcore.network.tls import ClientTls
 from kstore.client import StoreClient
 from kstore.errors import Stopped, StoreError
 from kstore.model import Event
@@ -24,6 +26,8 @@ from kstore.model import Event
 Endpoints = list[tuple[str, int]]
 OnEvents = Callable[[Sequence[Any]], None]
 ENV = Env.real()
+PREFIX = f'/kubeling-bench-{secrets.token_hex(8)}/'.encode()
+"""No store has keys under this prefix. In a store that the user runs, no other key is touched."""
 
 
 class Driver(Protocol):
@@ -31,7 +35,7 @@ class Driver(Protocol):
 
     endpoint: tuple[str, int]
 
-    def put(self, key: bytes, value: bytes) -> Awaitable[object]: ...
+    def put(self, key: bytes, value: bytes, *, lease: int = 0) -> Awaitable[object]: ...
 
     async def get(self, key: bytes, *, serializable: bool = False) -> int:
         """The key's mod revision; 0 without it."""
@@ -48,6 +52,11 @@ class Driver(Protocol):
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
         """Grant a lease, and return a function that renews it once."""
 
+    async def grant(self, ttl_s: int) -> int:
+        """Grant a lease, and return its id."""
+
+    async def revoke(self, lease: int) -> None: ...
+
     async def close(self) -> None: ...
 
 
@@ -62,10 +71,10 @@ class KstoreDriver:
         self.put = client.put
 
     @classmethod
-    async def open(cls, endpoints: Endpoints) -> Self:
-        client = StoreClient(endpoints, Env.real(), deadline_s=30.0)
+    async def open(cls, endpoints: Endpoints, tls: ClientTls = None) -> Self:
+        client = StoreClient(endpoints, Env.real(), tls=tls, deadline_s=30.0)
         await client.start()
-        await client.get(b'ready', serializable=True)
+        await client.get(PREFIX, serializable=True)
         return cls(client)
 
     def _ended(self, error: StoreError) -> None:
@@ -88,8 +97,14 @@ class KstoreDriver:
         return event.kv.value
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
-        number = await self._client.lease_grant(ttl_s)
+        number = await self.grant(ttl_s)
         return lambda: self._client.lease_keepalive(number)
+
+    async def grant(self, ttl_s: int) -> int:
+        return await self._client.lease_grant(ttl_s)
+
+    async def revoke(self, lease: int) -> None:
+        await self._client.lease_revoke(lease)
 
     async def close(self) -> None:
         await self._client.close()
@@ -108,12 +123,12 @@ class EtcdDriver:
         """The callbacks by watch id, which etcd counts from 0 on each stream."""
 
     @classmethod
-    async def open(cls, endpoints: Endpoints) -> Self:
+    async def open(cls, endpoints: Endpoints, tls: ClientTls = None) -> Self:
         endpoint = endpoints[0] if len(endpoints) == 1 else await etcd_leader(endpoints)
-        return cls(await Client.connect(ENV, *endpoint), endpoint)
+        return cls(await _connect(endpoint, tls), endpoint)
 
-    def put(self, key: bytes, value: bytes) -> Awaitable[object]:
-        return self._client.call('KV/Put', key=key, value=value)
+    def put(self, key: bytes, value: bytes, *, lease: int = 0) -> Awaitable[object]:
+        return self._client.call('KV/Put', key=key, value=value, lease=lease)
 
     async def get(self, key: bytes, *, serializable: bool = False) -> int:
         return _mod_revision(await self._client.call('KV/Range', key=key, serializable=serializable))
@@ -145,7 +160,7 @@ class EtcdDriver:
         return bytes(event.kv.value)
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
-        request = pb.LeaseKeepAliveRequest(ID=(await self._client.call('Lease/LeaseGrant', TTL=ttl_s)).ID)
+        request = pb.LeaseKeepAliveRequest(ID=await self.grant(ttl_s))
         stream = self._client.stream('Lease/LeaseKeepAlive')
 
         def renew() -> Awaitable[object]:
@@ -153,6 +168,12 @@ class EtcdDriver:
             return stream.read()
 
         return renew
+
+    async def grant(self, ttl_s: int) -> int:
+        return int((await self._client.call('Lease/LeaseGrant', TTL=ttl_s)).ID)
+
+    async def revoke(self, lease: int) -> None:
+        await self._client.call('Lease/LeaseRevoke', ID=lease)
 
     async def close(self) -> None:
         self._client.close()
@@ -162,18 +183,32 @@ def _mod_revision(reply: pb.RangeResponse) -> int:
     return int(reply.kvs[0].mod_revision) if reply.kvs else 0
 
 
+async def _connect(endpoint: tuple[str, int], tls: ClientTls) -> Client:
+    return await Client.connect(ENV, *endpoint, tls=tls() if tls else None)
+
+
+async def etcd_leads(endpoint: tuple[str, int], tls: ClientTls = None) -> bool:
+    """Whether this member answers, and is the leader."""
+    try:
+        with contextlib.closing(await _connect(endpoint, tls)) as client:
+            status = await client.call('Maintenance/Status')
+    except (OSError, GrpcError):
+        return False
+    return bool(status.leader == status.header.member_id)
+
+
 async def etcd_leader(endpoints: Endpoints) -> tuple[str, int]:
     """The endpoint of the leader. Waits until there is one, at most 20 s."""
     async with asyncio.timeout(20):
         while True:
             for endpoint in endpoints:
-                with contextlib.suppress(OSError, GrpcError):
-                    with contextlib.closing(await Client.connect(ENV, *endpoint)) as client:
-                        status = await client.call('Maintenance/Status')
-                    if status.leader == status.header.member_id:
-                        return endpoint
+                if await etcd_leads(endpoint):
+                    return endpoint
             await asyncio.sleep(0.05)
 
 
-OPEN: dict[str, Callable[[Endpoints], Awaitable[Driver]]] = {'kubeling': KstoreDriver.open, 'etcd': EtcdDriver.open}
+OPEN: dict[str, Callable[[Endpoints, ClientTls], Awaitable[Driver]]] = {
+    'kubeling': KstoreDriver.open,
+    'etcd': EtcdDriver.open,
+}
 """Makes a driver by the kind of target."""

@@ -9,8 +9,9 @@ import signal
 from dataclasses import replace
 from functools import partial
 
-from bench.common import Figures, Settings, Target, compare, now
+from bench.common import Settings, Target, compare, now
 from bench.drivers import etcd_leader
+from bench.figures import Figures
 from kcore.env import Env
 from kcore.etcd.client import Client
 from kcore.network.grpc.status import GrpcError
@@ -82,6 +83,8 @@ def measure(fault: signal.Signals, target: Target) -> Figures:
 def run(settings: Settings) -> None:
     trials = 1 if settings.smoke else max(20, settings.runs)
     killed, stopped = partial(measure, signal.SIGKILL), partial(measure, signal.SIGSTOP)
-    compare(replace(settings, runs=trials), 'failover', f'kill -9 leader, {trials} trials', killed, 'median_ms')
+    compare(
+        replace(settings, runs=trials), 'failover', f'kill -9 leader, {trials} trials', killed, 'median_ms', each_s=2.5
+    )
     if not settings.smoke:
-        compare(replace(settings, runs=5), 'failover', 'SIGSTOP idle leader, 5 trials', stopped, 'median_ms')
+        compare(replace(settings, runs=5), 'failover', 'SIGSTOP idle leader, 5 trials', stopped, 'median_ms', each_s=6)

@@ -31,10 +31,12 @@ import orjson
 import uvloop
 
 from bench.api import PODS, Server, connected, pod, request, serving
-from bench.common import Figures, Settings, cpu_s, emit, now, percentile
+from bench.common import Settings, cpu_s, now, percentile
+from bench.figures import Figures, emit
 from kcore.env import Env
 from kctl.local.credentials import Leaf
 from kctl.local.pki import Authority
+from scripts.lab import progress
 
 FLOOD_CONNECTIONS = 100
 PACE_S = 0.02
@@ -226,5 +228,6 @@ def run(settings: Settings) -> None:
         with serving('memory://', directory, ()) as (admin, _), loop as runner:
             runner.run(allow(admin, 5 if settings.smoke else LISTED))
             runner.run(both(known_as(admin, directory, 'quiet'), known_as(admin, directory, MANAGER), WARM_S))
-            for case in filter(partial(settings.wants, 'fairness'), _floods()):
+            wanted = filter(partial(settings.wants, 'fairness'), _floods())
+            for case in progress.steps(wanted, ROUNDS * settings.runs * (2 * settings.seconds + 2)):
                 emit('fairness', case, measure(runner, directory, admin, case, settings))

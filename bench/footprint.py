@@ -10,11 +10,13 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, Settings, cpu_s, emit, now
+from bench.common import Settings, cpu_s, now
+from bench.figures import Figures, emit, reporting
 from kcore.env import Env
 from kctl.local import clusters
 from kctl.local.layout import Layout
@@ -93,12 +95,17 @@ def measure(flags: tuple[str, ...], figures: Figures, settings: Settings) -> Non
 
 def run(settings: Settings) -> None:
     cases = [case for case in SHAPES if settings.wants('footprint', case)]
-    for case in cases[-1:] if settings.smoke else cases:
+    if settings.smoke:
+        cases = cases[-1:]
+    kinds = ('process', 'simulated') if settings.wants('footprint', 'run') and not settings.smoke else ()
+    settings.plan(len(cases), SETTLE_S + max(settings.seconds, IDLE_S) + 8)
+    settings.plan(len(kinds), 4)
+    for case in cases:
         figures = Figures()
-        for _ in range(settings.runs):
-            measure(SHAPES[case], figures, settings)
-        emit('footprint', case, figures)
-    if settings.wants('footprint', 'run') and not settings.smoke:
-        for pods in ('process', 'simulated'):
-            times = [kctl('run', f'--pods={pods}', '--', 'true') for _ in range(settings.runs)]
-            emit('footprint', f'run, {pods} pods', Figures({'whole_s': times}))
+        with reporting(partial(emit, 'footprint', case, figures)):
+            for _ in settings.runs_of(case):
+                measure(SHAPES[case], figures, settings)
+    for pods in kinds:
+        case = f'run, {pods} pods'
+        times = [kctl('run', f'--pods={pods}', '--', 'true') for _ in settings.runs_of(case)]
+        emit('footprint', case, Figures({'whole_s': times}))

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from bench.common import VALUE, Figures, Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.figures import Figures
 from bench.put import CONNECTIONS_MAX, PROCESSES
 
 

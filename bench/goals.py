@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from itertools import pairwise
 from typing import NamedTuple
 
-from bench.watch import CASES
+from bench.shapes import CASES
 
 FAILOVER = 'kill -9 leader, 20 trials'
 

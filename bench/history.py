@@ -15,8 +15,10 @@ from pathlib import Path
 import uvloop
 
 from bench.api import PODS, Connection, Server, connected, pod, request, serving
-from bench.common import Figures, Settings, emit, kstore, now
+from bench.common import Settings, kstore, now
+from bench.figures import Figures, emit
 from kcore.contracts.causes import HEADER, Cause
+from scripts.lab import progress
 
 CLIENTS, ROUNDS, WRITES = 10, 10, 500
 TIMELINE = '/kubeling/timeline'
@@ -82,7 +84,7 @@ def run(settings: Settings) -> None:
             for name, flags in {'on': ('--history-dir', str(files)), 'off': ('--history-retention-s', '0')}.items():
                 ((host, port),) = stack.enter_context(kstore(1)).endpoints
                 servers[name], _ = stack.enter_context(serving(f'kstore://{host}:{port}', Path(directory), flags))
-            for case in CASES:
+            for case in progress.steps(CASES, rounds * writes / 200):
                 runner.run(_writes(servers, case, rounds, writes))
             runner.run(_queries(servers['on']))
         figures = Figures()

@@ -23,7 +23,8 @@ from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
 
-from bench.common import Figures, Settings, emit, now, percentile
+from bench.common import Settings, now, percentile
+from bench.figures import Figures, emit
 from bench.proxy import process, used_us
 from kcore.env.openfiles import raise_open_files
 from kcore.process import GC_THRESHOLDS
@@ -32,6 +33,7 @@ from kingress.proxy.pool import Pool
 from kingress.proxy.server import Server
 from kingress.routing import certificates
 from kingress.routing.table import Backend, Limits, Paths, Rule, Site
+from scripts.lab import progress
 
 BACKEND, OURS, NGINX, SEVERAL = (f'127.241.{os.getpid() % 256}.{n}' for n in range(1, 5))
 PORTS = {'http': 18080, 'https': 18443}
@@ -176,7 +178,8 @@ def cases(settings: Settings, script: Path, seconds: int) -> Iterator[tuple[str,
 
 
 def scaling(settings: Settings, load: Load) -> None:
-    for count in (n for n in (1, 2, 4, 8) if n <= len(CORES)):
+    counts = [n for n in (1, 2, 4, 8) if n <= len(CORES)]
+    for count in progress.steps(counts, settings.runs * (settings.seconds + 1), '{} processes'):
         with contextlib.ExitStack() as stack:
             pids, figures = [stack.enter_context(process(partial(proxy, SEVERAL))) for _ in range(count)], Figures()
             for _ in range(settings.runs):
@@ -200,9 +203,11 @@ def run(settings: Settings) -> None:
         theirs = stack.enter_context(nginx(folder, NGINX, PROXY_CONFIG))
         os.sched_setaffinity(0, OTHER_CORES)
         backend = stack.enter_context(nginx(folder, BACKEND, BACKEND_CONFIG))
-        for case, load in cases(settings, script, seconds):
+        loads = dict(cases(settings, script, seconds))
+        settings.plan(len(loads), 2 * seconds + 1)
+        for case, load in loads.items():
             mine, peer = Figures(), Figures()
-            for _ in range(settings.runs):
+            for _ in settings.runs_of(case):
                 measure(mine, load, OURS, [ours])
                 measure(peer, load, NGINX, [theirs])
             emit('ingress', case, mine, ('nginx', peer))

@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from bench.common import Figures, Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.common import Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.figures import Figures
 
 
 async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:

@@ -20,9 +20,11 @@ from pathlib import Path
 
 from prometheus_client import CollectorRegistry
 
-from bench.common import Figures, Settings, emit, rss_mb
+from bench.common import Settings, rss_mb
+from bench.figures import Figures, emit
 from kcore.env import Env
 from kcore.logql.model import SECOND, Search, format_nano
+from scripts.lab import progress
 
 PODS, HOURS, HOUR = 100, 24, 3600 * SECOND
 START = 1_767_225_600 * SECOND
@@ -136,6 +138,7 @@ def measure(root: Path, pods: int, size: int) -> dict[str, dict[str, float]]:
 
 def run(settings: Settings) -> None:
     pods, size = (6, 10**6) if settings.smoke else (PODS, 10**9)
+    progress.only_step('storing and searching', 2 + size / 25e6)
     with tempfile.TemporaryDirectory() as root, ProcessPoolExecutor(1, multiprocessing.get_context('spawn')) as pool:
         for case, values in pool.submit(measure, Path(root), pods, size).result().items():
             figures = Figures()

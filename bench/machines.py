@@ -19,11 +19,13 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, Settings, cpu_s, emit
+from bench.common import Settings, cpu_s
+from bench.figures import Figures, emit
 from bench.images.traffic import WRK, nginx, nginx_config
 from bench.pods import BenchError
 from kcore.meta.objects import Obj
 from kctl.api.http import Http
+from scripts.lab import progress
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab, Machine, unavailable
 
@@ -39,10 +41,14 @@ def run(settings: Settings) -> None:
     if unavailable():
         print(f'bench machines: skipped: {unavailable()}', file=sys.stderr)
         return
-    for mode in ('carrier', 'routes', 'vxlan'):
-        if settings.wants('machines', mode):
-            _traffic(settings, mode)
+    modes = [mode for mode in ('carrier', 'routes', 'vxlan') if settings.wants('machines', mode)]
+    progress.plan(len(modes), 15 + 2 * len(LOADS) * settings.runs * max(1, settings.seconds))
+    progress.plan(int(settings.wants('machines', 'agents')), 60 + IDLE_S)
+    for mode in modes:
+        progress.step(mode)
+        _traffic(settings, mode)
     if settings.wants('machines', 'agents'):
+        progress.step('agents')
         _agents(*((2, 3, settings.seconds) if settings.smoke else (20, 50, IDLE_S)))
 
 

@@ -6,13 +6,14 @@ import asyncio
 import sys
 from pathlib import Path
 
-from bench.common import Figures, Settings, emit, etcds
+from bench.common import Settings, etcds
+from bench.figures import Figures, emit
 from bench.footprint import kctl
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from scripts.lab import localcluster
+from scripts.lab import localcluster, progress
 
 OBJECTS, OBJECT_KB = 5_000, 2
 
@@ -22,10 +23,13 @@ def run(settings: Settings) -> None:
         print('bench move: skipped: there is no etcd here', file=sys.stderr)
         return
     objects, figures = 10 if settings.smoke else OBJECTS, Figures()
+    progress.plan(1, 15)
+    settings.plan(1, 12)
+    progress.step('filling a cluster')
     with found[0].start() as etcd, localcluster.cluster('--nodes=0') as data:
         asyncio.run(_fill(data, objects))
         members = ','.join(f'{host}:{port}' for host, port in etcd.endpoints)
-        for n in range(settings.runs):
+        for n in settings.runs_of('to etcd and back'):
             figures.add(to_etcd_s=_move(data, f'etcd://{members}/run-{n}'), back_s=_move(data, 'builtin'))
     emit('move', f'{objects} objects of {OBJECT_KB} KB', figures)
 

@@ -10,9 +10,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-from bench.common import Figures, Settings, emit
+from bench.common import Settings
+from bench.figures import Figures, emit_each, reporting
 from bench.pods import BenchError
 from scripts.chaos_runs.machines import FAULTS, Writer, failed, meanwhile
+from scripts.lab import progress
 from scripts.lab.cluster import LabCluster
 from scripts.lab.machines import Lab, unavailable
 
@@ -22,12 +24,17 @@ def run(settings: Settings) -> None:
         print(f'bench outage: skipped: {unavailable()}', file=sys.stderr)
         return
     cases = {fault: Figures() for fault in FAULTS[: 1 if settings.smoke else None] if settings.wants('outage', fault)}
-    with tempfile.TemporaryDirectory() as folder, Lab(Path(folder)) as lab:
+    progress.plan(1, 15)
+    settings.plan(2 * len(cases), 6)
+    progress.step('starting four machines')
+    report = reporting(lambda: emit_each('outage', cases))
+    with report, tempfile.TemporaryDirectory() as folder, Lab(Path(folder)) as lab:
         cluster = LabCluster(lab)
         *servers, agent = cluster.form(3, 1)
         writer = Writer(cluster, agent, servers[0])
         with meanwhile(writer.run):
-            for _, fault, role in itertools.product(range(settings.runs), cases, ('leader', 'follower')):
+            for run, fault, role in itertools.product(range(settings.runs), cases, ('leader', 'follower')):
+                settings.step(f'{fault}, {role}', run)
                 leader = cluster.leader(servers[0])
                 victim = leader if role == 'leader' else next(server for server in servers if server is not leader)
                 writer.progress()
@@ -37,5 +44,3 @@ def run(settings: Settings) -> None:
                     cases[fault].add(**{f'{role}_s': writer.longest_gap_s})
         if lost := set().union(*map(writer.lost, servers)):
             raise BenchError(f'acknowledged writes are lost: {sorted(lost)}')
-    for fault, figures in cases.items():
-        emit('outage', fault, figures)

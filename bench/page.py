@@ -28,6 +28,7 @@ import psutil
 from bench import tables
 from bench.common import CannotRun, now
 from bench.contents import SUMMARY, TABLES
+from bench.figures import OUTPUT
 from bench.goals import Goal, goals_of
 from bench.tables import Record
 
@@ -68,7 +69,8 @@ def run_benchmark(argv: Sequence[str]) -> list[Record]:
     done = subprocess.run(
         [sys.executable, '-m', 'bench', *argv], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False
     )
-    print(done.stdout, end='', flush=True)
+    if OUTPUT.as_json:
+        print(done.stdout, end='', flush=True)
     if done.returncode:
         raise CannotRun(f'{argv[0]} ended with the status {done.returncode}')
     return [json.loads(line) for line in done.stdout.splitlines()]

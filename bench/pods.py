@@ -20,7 +20,8 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, Settings, emit, latencies, now
+from bench.common import Settings, latencies, now
+from bench.figures import Figures, emit_each, reporting
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
@@ -231,16 +232,19 @@ class Bench:
         self._watcher.running.clear()
 
 
-async def _measure(data: Path, settings: Settings) -> None:
+async def _measure(data: Path, settings: Settings, cases: dict[str, Figures]) -> None:
+    """Measure all cases, and put their figures into `cases`."""
     env = Env.real()
     paced, burst, logs = Figures(), Figures(), Figures()
     idle = {n: Figures() for n in ((0, 2) if settings.smoke else IDLE_AT)}
+    cases |= {f'idle, {count} pods': figures for count, figures in idle.items()}
+    cases |= {f'create to Running, {RATE_PER_S}/s': paced, 'burst': burst, 'logs of one container': logs}
     async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client:
         watcher = Watcher(client)
         bench = Bench(client, watcher, Costs(data))
         async with asyncio.TaskGroup() as group:
             watching = start(group, 'watch', watcher.run())
-            for _ in range(settings.runs):
+            for _ in settings.runs_of('starts, logs and idle nodes'):
                 await bench.idle(settings.seconds * 2, idle[0])
                 await bench.fill(WARM)
                 await bench.burst(2 if settings.smoke else BURST, burst)
@@ -254,14 +258,11 @@ async def _measure(data: Path, settings: Settings) -> None:
                     await bench.idle(settings.seconds * 2, idle[count])
                 await bench.clear()
             watching.cancel()
-    for count, figures in idle.items():
-        emit('pods', f'idle, {count} pods', figures)
-    emit('pods', f'create to Running, {RATE_PER_S}/s', paced)
-    emit('pods', 'burst', burst)
-    emit('pods', 'logs of one container', logs)
 
 
 def run(settings: Settings) -> None:
     shape = ('--port-base', str(PORT_BASE), '--stores', '1', '--nodes', str(len(NODES)))
-    with cluster(*shape, KNODE_PODS='1000') as data:
-        asyncio.run(_measure(data, settings))
+    cases: dict[str, Figures] = {}
+    settings.plan(1, 2 * settings.seconds * (len(IDLE_AT) + 1) + 40)
+    with cluster(*shape, KNODE_PODS='1000') as data, reporting(lambda: emit_each('pods', cases)):
+        asyncio.run(_measure(data, settings, cases))

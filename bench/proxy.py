@@ -20,7 +20,8 @@ from typing import Any
 import uvloop
 from prometheus_client import CollectorRegistry
 
-from bench.common import Figures, Settings, emit, latencies, now
+from bench.common import Settings, latencies, now
+from bench.figures import Figures, emit
 from kcore.env import Env
 from knode.network.dns import messages
 from knode.network.dns.forward import Forwarder
@@ -29,6 +30,7 @@ from knode.network.dns.zone import Sources, Zone
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
+from scripts.lab import progress
 
 BACKEND, FRONT, NAMES = '127.20.0.1', '127.20.0.2', '127.20.0.3'
 PORT = 18080
@@ -185,15 +187,18 @@ CASES: dict[str, Callable[[Side, float], Figures]] = {
 
 
 def run(settings: Settings) -> None:
+    settings.plan(len(CASES), 2 * settings.seconds)
+    progress.plan(1, settings.seconds)
     with process(backend) as behind, process(proxy) as between, process(names) as name_server:
         direct, proxied = Side('direct', BACKEND, behind), Side('proxy', FRONT, between)
         for case, measure in CASES.items():
             mine, peer = Figures(), Figures()
-            for _ in range(settings.runs):
+            for _ in settings.runs_of(case):
                 for side, figures in ((proxied, mine), (direct, peer)):
                     for metric, [value] in measure(side, settings.seconds).values.items():
                         figures.add(**{metric: value})
             peer.values.pop('cpu_us', None)  # the backend's, which has another job
             peer.values.pop('cpu_ms_per_gb', None)
             emit('proxy', case, mine, ('direct', peer))
+        progress.step('DNS')
         emit('dns', 'questions', questions(Side('dns', NAMES, name_server), settings.seconds))

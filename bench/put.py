@@ -6,20 +6,8 @@ import asyncio
 from dataclasses import replace
 from typing import Any
 
-from bench.common import (
-    VALUE,
-    Figures,
-    Settings,
-    Target,
-    compare,
-    go,
-    latencies,
-    load,
-    now,
-    reusing,
-    rss_mb,
-    split,
-)
+from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, rss_mb, split
+from bench.figures import Figures
 
 CONNECTIONS_MAX = 100
 """Most connections of a run. At 1000 clients ten share one, as in etcd's own benchmark."""
@@ -71,7 +59,7 @@ def run(settings: Settings) -> None:
     rates(settings)
     keys = 1_000 if settings.smoke else KEYS
     once = replace(settings, runs=1)  # memory and disk hardly vary
-    compare(once, 'put', f'{keys} keys', lambda target: size(target, keys), 'rss_mb')
+    compare(once, 'put', f'{keys} keys', lambda target: size(target, keys), 'rss_mb', each_s=3 + keys / 8000)
 
 
 def size(target: Target, keys: int) -> Figures:

@@ -18,8 +18,9 @@ from typing import TypeVar
 
 import orjson
 
-from bench.common import Figures, Settings, emit, now
+from bench.common import Settings, now
 from bench.definitions import definition
+from bench.figures import Figures, emit
 from bench.footprint import kctl, processes
 from bench.images.lab import children_cpu_s, processes_cpu_s
 from kclient.api import Client
@@ -30,7 +31,7 @@ from kcore.meta.objects import is_pod_ready
 from kctl.local.waiting import START_TIMEOUT_S, seen
 from knode.node.linux import userns
 from knode.node.machine import architecture
-from scripts.lab import localcluster
+from scripts.lab import localcluster, progress
 from tests.registry.recipes import POSTGRES, postgres
 from tests.registry.server import RegistryServer
 
@@ -47,6 +48,9 @@ def run(settings: Settings) -> None:
     definitions, rows = (2, 1000) if settings.smoke else (DEFINITIONS, ROWS)
     small = ('--stores=1', '--nodes=1') if settings.smoke else ()
     figures = Figures()
+    progress.plan(1, 30)
+    settings.plan(1, 10)
+    progress.step('preparing and saving a cluster')
     with _directory() as original:
         file = original.with_name('prepared.kubeling')
         with RegistryServer() as registry:
@@ -57,7 +61,7 @@ def run(settings: Settings) -> None:
         _query(original, f'create table t as select n, md5(n::text) from generate_series(1, {rows}) n')
         figures.add(save_s=kctl('save', str(file), f'--data-dir={original}'), file_mb=file.stat().st_size / 1e6)
         kctl('down', f'--data-dir={original}')
-        for _ in range(settings.runs):
+        for _ in settings.runs_of('starting a copy'):
             _start(file, rows, figures)
     emit('saved', f'PostgreSQL with {rows} rows, {definitions} CRDs', figures)
 

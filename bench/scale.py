@@ -12,18 +12,20 @@ import contextlib
 import itertools
 from collections import Counter
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import uvloop
 
-from bench.common import Figures, Settings, cpu_s, emit, now, percentile, split
+from bench.common import Settings, cpu_s, now, percentile, split
+from bench.figures import Figures, emit, reporting
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, Resource
 from kcore.meta.objects import condition_is, status_of
-from scripts.lab import localcluster
+from scripts.lab import localcluster, progress
 
 SIZES = (100, 1_000, 5_000)
 PODS_PER_NODE, REPLICAS = 2, 100
@@ -56,12 +58,16 @@ def run(settings: Settings) -> None:
     sizes = [n for n in ((5,) if settings.smoke else SIZES) if settings.wants('scale', f'{n}-nodes')]
     if not sizes:
         return
+    progress.plan(1, 10)
+    for nodes in sizes:
+        settings.plan(1, 8 + nodes / 80)
+    progress.step('an empty cluster')
     empty = Usage(Counter(), 0) if settings.smoke else uvloop.run(_baseline())
     for nodes in sizes:
         figures = Figures()
-        for _ in range(settings.runs):
-            figures.add(**uvloop.run(asyncio.wait_for(_measure(nodes, empty), TIMEOUT_S)))
-        emit('scale', f'{nodes}-nodes', figures)
+        with reporting(partial(emit, 'scale', f'{nodes}-nodes', figures)):
+            for _ in settings.runs_of(f'{nodes} nodes'):
+                figures.add(**uvloop.run(asyncio.wait_for(_measure(nodes, empty), TIMEOUT_S)))
 
 
 def _flags(nodes: int) -> tuple[str, ...]:

@@ -75,7 +75,7 @@ def table(view: View, records: Sequence[Record]) -> str:
         for r in shown:
             if fnmatchcase(r['case'], pattern):
                 name = label or (f'{r["bench"]}, {r["case"]}' if is_mixed else r['case'])
-                rows.setdefault(_singular(name), {})[view.metrics[r['metric']]] = r
+                rows.setdefault(singular(name), {})[view.metrics[r['metric']]] = r
     columns = [column for column in view.columns.split() if any(column in row for row in rows.values())]
     return markdown((_flat if view.flat else _grid)(rows, columns)) if rows else ''
 
@@ -121,7 +121,7 @@ def heading(column: str) -> str:
     return re.sub(r' per s$', '/s', words).replace('client go', 'as client-go, ops')
 
 
-def _singular(case: str) -> str:
+def singular(case: str) -> str:
     return re.sub(r'\b1([ -](?:client|watcher|writer|contender|connection|process))e?s\b', r'1\1', case)
 
 

@@ -33,14 +33,16 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from bench.common import Figures, Settings, Target, compare, cpu_s, go, load, now, percentile, reusing, split
-from bench.drivers import Driver
+from bench import running
+from bench.common import CannotRun, Settings, Target, compare, cpu_s, go, load, now, percentile, reusing, split
+from bench.drivers import PREFIX, Driver
+from bench.figures import Figures
+from bench.shapes import CASES, SMOKE, Case
 
 PROCESSES = 2
-VALUE_BYTES = 256
 KEY = b'bench-watch'
-VALUE = struct.Struct(f'd{VALUE_BYTES - 8}x')
-"""The format of a put's value: the time of its start, on the machine's monotonic clock."""
+STAMP = struct.Struct('d')
+"""The beginning of a put's value: the time of its start, on the machine's monotonic clock."""
 P99_S_MAX = 0.1
 PROBES = 5
 """Steps of the search for the sustained rate. Each takes a quarter of `--seconds`."""
@@ -51,37 +53,15 @@ SETTLE_S = 0.3
 """Time for a store to flush the puts of the closed loop, which are more in a faster store."""
 
 
-class Case(NamedTuple):
-    watchers: int
-    connections: int
-    offered: int
-    """The puts per second at which latency is measured."""
-    writers: int = 1
-    search: bool = False
-    on_follower: bool = False
+class Place(NamedTuple):
+    """Where a case is measured."""
 
-    @property
-    def name(self) -> str:
-        own = ', own connections' if self.connections == self.watchers > 10 else ''
-        writers = f', {self.writers} writers' if self.writers > 1 else ''
-        return f'{self.watchers} watchers{own}{writers}{", on a follower" if self.on_follower else ""}'
-
-
-CASES = (
-    Case(1, 1, 250),
-    Case(100, 10, 180),
-    Case(100, 100, 100),
-    Case(1000, 20, 60),
-    Case(1000, 1000, 20),
-    Case(1, 1, 1200, 16),
-    Case(10, 10, 850, 16),
-    Case(100, 10, 650, 16, search=True),
-    Case(100, 100, 360, 16, search=True),
-    Case(1000, 20, 300, 16, search=True),
-    Case(1000, 1000, 50, 16, search=True),
-    Case(1000, 20, 240, 16, on_follower=True),
-)
-SMOKE = (Case(1, 1, 100), Case(10, 5, 100, 16, search=True))
+    server: tuple[str, int]
+    """The member that serves the watches."""
+    pids: list[int]
+    """The pids of the members, the serving one first. Those of a store that the user runs are unknown."""
+    key: bytes = KEY
+    lease: int = 0
 
 
 class Tally:
@@ -102,7 +82,7 @@ class Tally:
         self._counts[watcher] += len(events)
         self._skip -= len(events)
         while self._skip < 0:
-            self._samples.append(now() - VALUE.unpack(self._value_of(events[self._skip]))[0])
+            self._samples.append(now() - STAMP.unpack_from(self._value_of(events[self._skip]))[0])
             self._skip += self._stride
             self._delivered.value += self._stride
 
@@ -112,17 +92,19 @@ class Tally:
         while min(self._counts) < puts and now() < deadline:
             await asyncio.sleep(0.002)
         if set(self._counts) != {puts}:
-            raise RuntimeError(f'watchers got {min(self._counts)} to {max(self._counts)} events of {puts} puts')
+            raise CannotRun(f'watchers got {min(self._counts)} to {max(self._counts)} events of {puts} puts')
         samples, self._samples, self._delivered.value = self._samples, [], 0
         return samples
 
 
 async def watch(target: Target, options: dict[str, Any], pipe: Any) -> None:
     """Hold watches, and report to the writer whenever it sends its number of puts."""
-    drivers = await replace(target, endpoints=[options['server']]).drivers(options['connections'])
+    drivers = await replace(target, endpoints=[options['place'].server]).drivers(options['connections'])
     tally = Tally(options['watchers'], drivers[0].value_of, options['delivered'])
     numbers = range(options['watchers'])
-    await asyncio.gather(*(drivers[i % len(drivers)].watch(KEY, partial(tally.count, i)) for i in numbers))
+    await asyncio.gather(
+        *(drivers[i % len(drivers)].watch(options['place'].key, partial(tally.count, i)) for i in numbers)
+    )
     gc.freeze()  # or collections over a thousand connections would show as latency
     await go(pipe)
     while (puts := await receive(options['writer'])) is not None:
@@ -141,8 +123,7 @@ class Writer:
 
     driver: Driver
     case: Case
-    pids: list[int]
-    """The pids of the members, the serving one first."""
+    place: Place
     watchers: list[tuple[Any, Any]]
     """Pipe and counter of each watching process."""
     puts: int = 0
@@ -179,11 +160,15 @@ class Writer:
         seconds, puts = now() - began, self.puts - before
         events = puts * self.case.watchers
         generator, *members = ((b - a) / events * 1e6 for a, b in zip(cpu_before, cpu_after, strict=True))
-        return {
+        found = {
             'events_per_s': events / seconds,
             'p50_ms': percentile(samples, 0.5) * 1000,
             'p99_ms': percentile(samples, 0.99) * 1000,
             'puts_per_s': puts / seconds,
+        }
+        if not members:
+            return found | {'generator_us': generator}
+        return found | {
             'server_us': members[0],
             'cluster_us': sum(members),
             'generator_us': generator,
@@ -204,7 +189,8 @@ class Writer:
         return best
 
     async def _put(self, began: float) -> None:
-        await self.driver.put(KEY, VALUE.pack(began))
+        value = STAMP.pack(began).ljust(self.case.value_bytes, b'\0')
+        await self.driver.put(self.place.key, value, lease=self.place.lease)
         self.puts += 1
 
     def _share_delivered(self, before: int) -> float:
@@ -217,12 +203,12 @@ class Writer:
             pipe.send(self.puts)
         reports = [await receive(pipe) for pipe, _ in self.watchers]
         generators = time.process_time() + sum(cpu for _, cpu in reports)
-        return sorted(t for samples, _ in reports for t in samples), [generators, *map(cpu_s, self.pids)]
+        return sorted(t for samples, _ in reports for t in samples), [generators, *map(cpu_s, self.place.pids)]
 
 
 async def write(target: Target, options: dict[str, Any], pipe: Any) -> dict[str, float]:
     case, seconds = options['case'], options['seconds']
-    writer = Writer(await target.open(), case, options['pids'], options['watchers'])
+    writer = Writer(await target.open(), case, options['place'], options['watchers'])
     await go(pipe)
     try:
         found = await writer.measure(writer.closed_loop(seconds / 2))
@@ -242,14 +228,28 @@ async def role(target: Target, options: dict[str, Any], pipe: Any) -> Any:
     return await options['role'](target, options, pipe)
 
 
-async def leader_of(target: Target) -> int:
+async def leader_of(target: Target) -> tuple[str, int]:
     driver = await target.open()
     await driver.close()
-    return target.endpoints.index(driver.endpoint)
+    return driver.endpoint
 
 
 def measure(case: Case, seconds: float, target: Target) -> Figures:
-    server = (asyncio.run(leader_of(target)) + case.on_follower) % len(target.pids)
+    leader = asyncio.run(leader_of(target))
+    if not target.pids:
+        with running.leased(target, _duration_s(case, seconds)) as lease:
+            return _measure(case, seconds, target, Place(leader, [], PREFIX + KEY, lease))
+    server = (target.endpoints.index(leader) + case.on_follower) % len(target.pids)
+    pids = target.pids[server:] + target.pids[:server]
+    return _measure(case, seconds, target, Place(target.endpoints[server], pids))
+
+
+def _duration_s(case: Case, seconds: float) -> float:
+    """About how long one measurement takes."""
+    return 1.5 * seconds + case.search * PROBES * seconds / 4 + 1
+
+
+def _measure(case: Case, seconds: float, target: Target, place: Place) -> Figures:
     shares: list[dict[str, Any]] = []
     links = []
     for watchers, connections in zip(split(case.watchers, PROCESSES), split(case.connections, PROCESSES), strict=True):
@@ -257,11 +257,10 @@ def measure(case: Case, seconds: float, target: Target) -> Figures:
         delivered = multiprocessing.RawValue('q')
         links.append((ours, delivered))
         shares.append({
-            'role': watch, 'server': target.endpoints[server], 'watchers': watchers, 'connections': connections,
+            'role': watch, 'place': place, 'watchers': watchers, 'connections': connections,
             'writer': theirs, 'delivered': delivered,
         })  # fmt: skip
-    pids = target.pids[server:] + target.pids[:server]
-    shares.append({'role': write, 'case': case, 'seconds': seconds, 'pids': pids, 'watchers': links})
+    shares.append({'role': write, 'case': case, 'seconds': seconds, 'place': place, 'watchers': links})
     figures = Figures()
     figures.add(**load(role, target, shares)[-1])
     return figures
@@ -269,5 +268,6 @@ def measure(case: Case, seconds: float, target: Target) -> Figures:
 
 @reusing
 def run(settings: Settings) -> None:
-    for case in SMOKE if settings.smoke else CASES:
-        compare(settings, 'watch', case.name, partial(measure, case, settings.seconds), 'events_per_s')
+    for case in settings.watches or (SMOKE if settings.smoke else CASES):
+        measured = partial(measure, case, settings.seconds)
+        compare(settings, 'watch', case.name, measured, 'events_per_s', each_s=_duration_s(case, settings.seconds))

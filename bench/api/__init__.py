@@ -29,7 +29,9 @@ from bench.api.harness import (
     request,
     serving,
 )
-from bench.common import Figures, Settings, Side, Target, emit, rss_mb
+from bench.common import Settings, Side, Target, rss_mb
+from bench.figures import Figures, emit, reporting
+from scripts.lab import progress
 
 __all__ = ['PODS', 'Connection', 'Server', 'connected', 'pod', 'request', 'run', 'serving']
 
@@ -71,19 +73,27 @@ def _groups(settings: Settings, *, ours: bool) -> list[list[Group]]:
     ]
 
 
-def _on_store(settings: Settings, side: Side) -> Iterator[tuple[str, Figures]]:
+def _wanted(settings: Settings, side: Side) -> Iterator[list[Group]]:
+    """The lists of `_groups`, with those groups that have a wanted case."""
     for groups in _groups(settings, ours=side not in settings.peers):
         if wanted := [g for g in groups if any(settings.wants('api', f'kstore/{case}') for case in g.cases)]:
-            with side.start() as target, serving(_url(target), target.data) as (server, _):
-                yield from uvloop.run(_measure(server, target, wanted))
+            yield wanted
 
 
-async def _measure(server: Server, target: Target, groups: Sequence[Group]) -> list[tuple[str, Figures]]:
-    """Measure groups of cases on one server. `store_cpu_us` is the time of all members for one request."""
-    # Every namespace of a cluster has it; a create that does not find it asks the store once more.
-    await create_all(server, ACCOUNTS, [b'{"metadata":{"name":"default"}}'])
+def _on_store(settings: Settings, side: Side) -> Iterator[tuple[str, Figures]]:
+    for groups in _wanted(settings, side):
+        with side.start() as target, serving(_url(target), target.data) as (server, _):
+            # Every namespace of a cluster has it; a create that does not find it asks the store once more.
+            uvloop.run(create_all(server, ACCOUNTS, [b'{"metadata":{"name":"default"}}']))
+            for group in groups:
+                progress.step(f'{group.cases[0]} and others, {side.name}')
+                yield from uvloop.run(_measure(server, target, group))
+
+
+async def _measure(server: Server, target: Target, group: Group) -> list[tuple[str, Figures]]:
+    """Measure a group of cases. `store_cpu_us` is the time of all members for one request."""
     server = replace(server, store_pids=target.pids)
-    return [(f'kstore/{case}', found) for g in groups async for case, found in g.measure(server, target.data)]
+    return [(f'kstore/{case}', found) async for case, found in group.measure(server, target.data)]
 
 
 def _url(target: Target) -> str:
@@ -115,11 +125,19 @@ def run(settings: Settings) -> None:
                 kept = found.setdefault(case, {}).setdefault(side, Figures())
                 kept.add(**{name: value for name, (value,) in figures.values.items() if name != 'count'})
 
+    def report() -> None:
+        for case, sides in found.items():
+            figures = sides.pop(ours)
+            emit('api', case, figures, max(sides.items(), key=lambda peer: peer[1].median('ops_per_s'), default=None))
+
     for _ in range(settings.runs):
-        with tempfile.TemporaryDirectory(prefix='bench-api-') as directory:
-            keep(ours, _without_store(settings, Path(directory)))
+        progress.plan(1, settings.seconds + 4)
         for side in settings.sides:
-            keep(side.name, _on_store(settings, side))
-    for case, sides in found.items():
-        figures = sides.pop(ours)
-        emit('api', case, figures, max(sides.items(), key=lambda peer: peer[1].median('ops_per_s'), default=None))
+            for group in itertools.chain.from_iterable(_wanted(settings, side)):
+                progress.plan(1, len(group.cases) * (settings.seconds + 1))
+    with reporting(report):
+        for _ in settings.runs_of('without a store'):
+            with tempfile.TemporaryDirectory(prefix='bench-api-') as directory:
+                keep(ours, _without_store(settings, Path(directory)))
+            for side in settings.sides:
+                keep(side.name, _on_store(settings, side))

@@ -12,14 +12,15 @@ import os
 import statistics
 import tempfile
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import uvloop
 
 from bench.api import ACCOUNTS, watches
 from bench.api.harness import PODS, Connection, Server, connected, create_all, pod, request, serving
-from scripts.lab import guard
+from bench.figures import reporting
+from scripts.lab import guard, progress
 
 WATCHERS = 100
 STEP = 5
@@ -81,17 +82,25 @@ def main() -> None:
     if args.rounds < 1 or args.requests < 4:
         parser.error('--rounds must be at least 1, and --requests at least 4')
     guard.begin('bench')
-    pairs = defaultdict(list)
-    for _ in range(STARTS):
-        with (
-            tempfile.TemporaryDirectory(prefix='bench-api-') as directory,
-            serving('memory://', Path(directory)) as (ours, _),
-            serving('memory://', Path(directory), checkout=args.checkout) as (theirs, _),
-        ):
-            for mine, its in uvloop.run(rounds((ours, theirs), args.rounds, args.requests)):
-                for case in mine:
-                    pairs[case].append((mine[case], its[case]))
+    pairs: dict[str, list[tuple[float, float]]] = defaultdict(list)
+    with reporting(lambda: report(pairs)), progress.shown():
+        for _ in progress.steps(range(1, STARTS + 1), 3 + args.rounds * args.requests / 150, 'pair {}'):
+            with (
+                tempfile.TemporaryDirectory(prefix='bench-api-') as directory,
+                serving('memory://', Path(directory)) as (ours, _),
+                serving('memory://', Path(directory), checkout=args.checkout) as (theirs, _),
+            ):
+                for mine, its in uvloop.run(rounds((ours, theirs), args.rounds, args.requests)):
+                    for case in mine:
+                        pairs[case].append((mine[case], its[case]))
+
+
+def report(pairs: Mapping[str, Sequence[tuple[float, float]]]) -> None:
+    if guard.stopped():
+        print('partial: not all pairs of servers were measured')
     for case, measured in pairs.items():
+        if len(measured) < 2:  # quartiles need two rounds
+            continue
         mine_us, its_us = map(statistics.median, zip(*measured, strict=True))
         low, median, high = statistics.quantiles(a / b for a, b in measured)
         print(f'{case:12} {mine_us:6.1f} µs against {its_us:6.1f}  ×{median:.3f}  (quartiles {low:.3f} to {high:.3f})')

@@ -19,7 +19,8 @@ from bench.api.harness import (
     load,
     request,
 )
-from bench.common import Figures, now
+from bench.common import now
+from bench.figures import Figures
 
 DIALLERS = 32
 GET = request('GET', '/api/v1/namespaces/default')

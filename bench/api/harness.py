@@ -14,7 +14,8 @@ from pathlib import Path
 
 import orjson
 
-from bench.common import Figures, cpu_s, latencies, now
+from bench.common import cpu_s, latencies, now
+from bench.figures import Figures
 from kcore.env import Env
 from kctl.local.credentials import Leaf
 from kctl.local.pki import Authority

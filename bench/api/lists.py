@@ -16,7 +16,8 @@ from bench.api.harness import (
     pod,
     request,
 )
-from bench.common import Figures, now, percentile, rss_mb
+from bench.common import now, percentile, rss_mb
+from bench.figures import Figures
 
 NODES = '/api/v1/nodes'
 LISTS = {

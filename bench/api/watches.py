@@ -21,7 +21,8 @@ from bench.api.harness import (
     request,
 )
 from bench.api.lists import placed_pod
-from bench.common import Figures, now, percentile
+from bench.common import now, percentile
+from bench.figures import Figures
 
 CONFIGMAPS = '/api/v1/namespaces/default/configmaps'
 WRITERS = (1, 32)

@@ -10,17 +10,19 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from http.client import HTTPException
 
-from bench.common import CannotRun, Figures, Settings, emit
+from bench.common import CannotRun, Settings
 from bench.control_plane import planes
 from bench.control_plane.objects import CUSTOM, PODS
 from bench.control_plane.wires import JSON_1, JSON_2, PROTOBUF_1, PROTOBUF_2, WrongAnswer
 from bench.control_plane.work import Measured, Sizes, Work
+from bench.figures import Figures, emit
 from kcore.features.gates import DEFAULT
 from scripts.comparison.sides import SetupError
+from scripts.lab import guard, progress
 
 NAME, OURS = 'control-plane', 'Kubeling'
 WIRES = {PODS: (JSON_1, PROTOBUF_1, PROTOBUF_2), CUSTOM: (JSON_1, JSON_2)}
@@ -85,15 +87,17 @@ def _sides(settings: Settings) -> dict[str, Start]:
     return sides
 
 
-def _measure(start: Start, cases: Sequence[str], settings: Settings) -> Iterator[tuple[str, Measured]]:
+def _measure(side: str, start: Start, cases: Sequence[str], settings: Settings) -> Iterator[tuple[str, Measured]]:
     """One run on a fresh control plane."""
     sizes = Sizes(objects=60, watchers=5, replicas=1, idle_s=0) if settings.smoke else Sizes()
+    progress.step(f'starting {side}')
     with start() as plane:
         work = Work(plane, sizes, settings.seconds)
         if 'start' in cases:
             yield 'start', {'start_s': work.start_s, 'idle_mb': work.idle_mb()}
         work.prepare()
         for case in filter(CASES.__contains__, cases):
+            progress.step(f'{case}, {side}')
             yield case, CASES[case](work)
 
 
@@ -103,10 +107,14 @@ def run(settings: Settings) -> None:
     side = ''
     try:
         sides = _sides(settings)
-        for _ in range(settings.runs):
-            for side, start in sides.items():
-                for case, measured in _measure(start, cases, settings):
-                    found[case][side].add(**measured)
+        for _ in range(settings.runs * len(sides)):
+            progress.plan(1, 25)
+            progress.plan(len(CASES.keys() & cases), settings.seconds + 1)
+        with guard.on_stop(lambda: _emit(found)):
+            for _ in range(settings.runs):
+                for side, start in sides.items():
+                    for case, measured in _measure(side, start, cases, settings):
+                        found[case][side].add(**measured)
     except (SetupError, WrongAnswer, OSError, HTTPException) as error:
         raise CannotRun(f'{side}: {error}' if side else str(error)) from error
     for row, (_, kind) in ROWS.items():
@@ -115,5 +123,9 @@ def run(settings: Settings) -> None:
             if as_client_go := found.get(f'{row}/{WIRES[kind][-1].name}'):
                 for side, figures in found[row].items():
                     figures.values['client_go_per_s'] = as_client_go[side].values['ops_per_s']
+    _emit(found)
+
+
+def _emit(found: Mapping[str, dict[str, Figures]]) -> None:
     for case, figures in found.items():
-        emit(NAME, case, figures.pop(OURS), next(iter(figures.items()), None))
+        emit(NAME, case, figures.pop(OURS, Figures()), next(iter(figures.items()), None))

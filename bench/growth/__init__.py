@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from bench.common import Figures, Settings, emit
+from bench.common import Settings
+from bench.figures import Figures, emit
+from scripts.lab import progress
 
 TIMES = 10
 SMOKE_FRACTION = 50
@@ -28,9 +30,9 @@ class Case:
 def run(settings: Settings) -> None:
     from bench.growth import api, node, workloads  # noqa: PLC0415 — they need `Case`
 
-    for case in (*api.CASES, *node.CASES, *workloads.CASES):
-        if settings.wants('growth', case.name):
-            _compare(case, smoke=settings.smoke)
+    wanted = [case for case in (*api.CASES, *node.CASES, *workloads.CASES) if settings.wants('growth', case.name)]
+    for case in progress.steps(wanted, 30, '{0.name}'):
+        _compare(case, smoke=settings.smoke)
 
 
 def _compare(case: Case, *, smoke: bool) -> None:

@@ -12,7 +12,8 @@ from pathlib import Path
 import orjson
 
 from bench.api import Connection, Server, connected, request, serving
-from bench.common import Figures, kstore, rss_mb
+from bench.common import kstore, rss_mb
+from bench.figures import Figures
 from bench.growth import Case
 
 MAPS = '/api/v1/namespaces/default/configmaps'

@@ -9,7 +9,8 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from bench.common import Figures, cpu_s
+from bench.common import cpu_s
+from bench.figures import Figures
 from bench.growth import Case
 from kctl.testing import LocalCluster
 from scripts.lab.localcluster import cluster

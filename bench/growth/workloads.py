@@ -13,7 +13,8 @@ from pathlib import Path
 
 import uvloop
 
-from bench.common import Figures, cpu_s
+from bench.common import cpu_s
+from bench.figures import Figures
 from bench.growth import Case
 from kclient.api import Client
 from kclient.kubeconfig import load

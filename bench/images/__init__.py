@@ -17,11 +17,14 @@ from bench.common import Settings
 from bench.images import build, modes, peers, pods, pull, start, traffic
 from bench.images.lab import Lab
 from knode.node.linux import userns
+from scripts.lab import progress
 from scripts.lab.localcluster import cluster
 from tests.registry.server import RegistryServer
 
 FLAGS = ('--stores=1', '--nodes=1', '--image-sources=registry')
 PROGRAMS = ('/bin/busybox', traffic.NGINX, traffic.WRK)
+PARTS_S = {'pull': 10, 'start': 10, 'traffic': 60, 'pods': 25, 'build': 15, 'modes': 90, 'node': 40}
+"""About how long one run of each part takes, in the order of the parts."""
 
 
 def run(settings: Settings) -> None:
@@ -31,20 +34,28 @@ def run(settings: Settings) -> None:
     print(f'images: uid {os.geteuid()}, user ids: {ids}, {os.cpu_count()} cores', file=sys.stderr)
     with tempfile.TemporaryDirectory(prefix='bench-') as directory, RegistryServer() as registry:
         lab = Lab(settings, Path(directory), registry, ids)
+        for name in filter(lab.wants, PARTS_S):
+            progress.plan(1, PARTS_S[name] * settings.runs)
         if lab.wants('pull'):
+            progress.step('pull')
             asyncio.run(pull.measure(lab))
             peers.pull(lab)
         if lab.wants('start'):
+            progress.step('start')
             asyncio.run(start.measure(lab))
             peers.start(lab)
-        if parts := [part for name, part in (('traffic', traffic), ('pods', pods)) if lab.wants(name)]:
+        if parts := {name: part for name, part in (('traffic', traffic), ('pods', pods)) if lab.wants(name)}:
             with cluster(*FLAGS, KNODE_PODS='250') as data:
-                for part in parts:
+                for name, part in parts.items():
+                    progress.step(name)
                     asyncio.run(part.measure(lab, data))
         if lab.wants('build'):
+            progress.step('build')
             with cluster(*FLAGS) as data:
                 asyncio.run(build.measure(lab, data))
         if lab.wants('modes'):
+            progress.step('modes')
             modes.running(lab)
         if lab.wants('node'):
+            progress.step('node')
             modes.further_node(lab)

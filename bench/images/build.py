@@ -8,7 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from bench.common import Figures, emit, now
+from bench.common import now
+from bench.figures import Figures, emit
 from bench.images.lab import Lab, children_cpu_s
 from bench.images.pods import TIMEOUT_S, connected
 from bench.images.start import SLEEP

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, Settings, emit, percentile
+from bench.common import Settings, percentile
+from bench.figures import Figures, emit
 from kcore.env import Env
 from knode.images.layers.unpacker import remove_trees
 from knode.images.registry.hosts import Hosts

@@ -15,7 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.common import Figures, emit, now
+from bench.common import now
+from bench.figures import Figures, emit
 from bench.images import traffic
 from bench.images.lab import Lab, processes_cpu_s
 from bench.images.pods import connected, footprint_kib, processes

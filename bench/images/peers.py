@@ -13,7 +13,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
-from bench.common import Figures, emit, now
+from bench.common import now
+from bench.figures import Figures, emit
 from bench.images.lab import Lab, children_cpu_s, report_starts
 from tests.registry.recipes import busybox
 

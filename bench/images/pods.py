@@ -11,7 +11,8 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, emit, now
+from bench.common import now
+from bench.figures import Figures, emit
 from bench.images.lab import Lab, processes_cpu_s
 from bench.images.start import SLEEP
 from bench.pods import Watcher, make_pod

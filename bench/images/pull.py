@@ -7,7 +7,8 @@ import subprocess
 import tempfile
 import time
 
-from bench.common import Figures, emit, now
+from bench.common import now
+from bench.figures import Figures, emit
 from bench.images.lab import Lab, children_cpu_s
 from knode.images.reference import parse
 from knode.images.registry.installer import Progress

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, emit, now
+from bench.common import now
+from bench.figures import Figures, emit
 from bench.images.lab import Lab, processes_cpu_s, report_starts
 from bench.pods import BenchError
 from kcore.env import Env

@@ -15,7 +15,8 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, emit, free_ports
+from bench.common import free_ports
+from bench.figures import Figures, emit
 from bench.images.lab import Lab
 from bench.images.pods import TIMEOUT_S, connected
 from bench.pods import BenchError

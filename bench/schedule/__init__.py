@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from bench.common import Figures, Settings, emit
+from bench.common import Settings
+from bench.figures import Figures, emit, reporting
 from bench.schedule import alone, served
 from bench.schedule.workloads import WORKLOADS
 
@@ -19,9 +20,10 @@ def run(settings: Settings) -> None:
     }
     nodes, pods = (10, 30) if settings.smoke else (1_000, 2_000)
     cases[f'through the API, {nodes} nodes'] = partial(served.measure, nodes, pods)
-    for case, measure in cases.items():
-        if settings.wants('schedule', case):
-            figures = Figures()
-            for _ in range(settings.runs):
-                figures.add(**measure())
-            emit('schedule', case, figures)
+    wanted = [case for case in cases if settings.wants('schedule', case)]
+    settings.plan(len(wanted), settings.seconds + 2)
+    for case in wanted:
+        figures = Figures()
+        with reporting(partial(emit, 'schedule', case, figures)):
+            for _ in settings.runs_of(case):
+                figures.add(**cases[case]())

@@ -115,6 +115,11 @@ def restart(title: str = '', *, steady: bool = False) -> None:
     _display.send(json.dumps(asdict(Step(title, 0.0, 0.0))))
 
 
+def entitle(title: str) -> None:
+    """Give the further steps of the plan another title."""
+    _display.plan.title = title
+
+
 def plan(count: int, each_s: float) -> None:
     """Announce further steps, and about how long each takes."""
     _display.plan.due.extend([each_s] * count)
@@ -123,6 +128,12 @@ def plan(count: int, each_s: float) -> None:
 def step(label: str) -> None:
     """Say that the next step begins."""
     _display.send(json.dumps(asdict(_display.plan.step(label, time.monotonic()))))
+
+
+def only_step(label: str, seconds: float) -> None:
+    """Plan one step, and begin it."""
+    plan(1, seconds)
+    step(label)
 
 
 def steps(items: Iterable[T], each_s: float, label: str = '{}') -> Iterator[T]:

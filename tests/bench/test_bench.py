@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from bench import control_plane, goals, store
-from bench.common import CannotRun, Figures, Result, Settings
+from bench.common import CannotRun, Settings
+from bench.figures import Figures, Result
 
 ROOT = Path(__file__).parents[2]
 

@@ -9,10 +9,11 @@ import hpack
 import pytest
 
 from bench import control_plane, goals
-from bench.common import CannotRun, Figures
+from bench.common import CannotRun
 from bench.contents import ROWS
 from bench.control_plane.load import Audience, Caller, Watcher
 from bench.control_plane.wires import JSON_1, PROTOBUF_1, Call, Compressor, Http1, Http2, WrongAnswer
+from bench.figures import Figures
 from kcore.network.http2 import frames
 from kcore.network.http2.frames import frame
 

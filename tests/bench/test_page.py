@@ -5,8 +5,9 @@ import pytest
 
 from bench import goals, page
 from bench.beside import busy_loops
-from bench.common import CannotRun, Figures, Result
+from bench.common import CannotRun
 from bench.contents import SUMMARY, TABLES
+from bench.figures import Figures, Result
 from bench.tables import targets
 
 TEXT = 'before\n<!-- bench ingress -->\nold\n<!-- end -->\nafter\n'

@@ -1,0 +1,47 @@
+"""The benchmarks, each with one line that says what it measures."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+BENCHMARKS: Mapping[str, str] = {
+    'control-plane': 'gets, lists, writes and watches through the whole control plane',
+    'put': 'writes to the store: rate, latency, memory and disk',
+    'get': 'reads from the store: rate and latency',
+    'watch': 'events per second from the store to watchers, and their delay',
+    'cas': 'compare-and-swap of one key by contending clients',
+    'lease': 'renewals of leases per second',
+    'failover': "the pause in writes when the store's leader dies or hangs",
+    'schedule': 'pods scheduled per second, on up to 5,000 nodes',
+    'authz': 'decisions of authentication and authorization per second',
+    'chain': 'the time of each stage of a request in the API server',
+    'fairness': "a quiet client's latency while another floods the API server",
+    'api': "the API server's rates, large lists, watches and TLS handshakes",
+    'definitions': 'the time from a new CRD to its first object',
+    'history': 'what the history adds to a write, and the time of its queries',
+    'pods': 'the time from create to Running, and the cost of a node agent',
+    'controllers': 'the time until 1,000 ReplicaSets have their pods',
+    'scale': 'time, CPU and memory for up to 5,000 simulated nodes with pods',
+    'proxy': 'traffic through a Service against a direct connection, and DNS',
+    'ingress': 'requests through the ingress proxy, against nginx',
+    'images': 'pull, build, start and traffic of containers with real images',
+    'growth': 'whether ten times the work costs more than ten times as much',
+    'cluster': 'the time that `Cluster()` adds to a test',
+    'footprint': 'start time, idle memory and idle CPU of a local cluster',
+    'machines': 'pod traffic between machines, and the cost of an agent',
+    'outage': 'the pause in writes when one of three servers fails',
+    'move': "the time to move a cluster's data to etcd and back",
+    'saved': 'the time to save a cluster with a database and to start a copy',
+    'dashboard': "load time, memory and CPU of the dashboard's list of pods",
+    'logs': "storing and searching 1 GB in a node's log store",
+}
+"""In the order in which `all` runs them."""
+SETS: Mapping[str, str] = {
+    'store': "the store's cases that have a target, and whether they meet it",
+    'all': 'every benchmark above',
+    'page': "the tables of the manual's benchmark page, which it rewrites",
+}
+
+
+def listing() -> str:
+    return '\n'.join(f'  {name:14} {what}' for name, what in {**BENCHMARKS, **SETS}.items())
