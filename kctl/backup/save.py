@@ -11,7 +11,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.api.http import Http
 from kctl.backup.file import Writer, writing
-from kctl.backup.volumes import TORN, Fleet
+from kctl.backup.volumes import Fleet, torn
 from kctl.errors import Refused, Unreachable
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.plan import SECRET_KEYS, TOKEN_KEY
@@ -30,7 +30,7 @@ STORE_ATTEMPTS = 5
 class Saved:
     volumes: int = 0
     missing: list[str] = field(default_factory=list)
-    """Sentences about what should be in the backup and is not."""
+    """Sentences about what should be in the backup, and is not or is torn."""
     notes: list[str] = field(default_factory=list)
     """Warnings that `kctl backup` and `kctl restore` print."""
 
@@ -85,11 +85,12 @@ def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
             fleet = Fleet(http)
         except (Refused, Unreachable) as e:
             return Saved(missing=[f'No volume is in the backup, because the API did not list them: {e}'])
+        outcomes = fleet.save(list(fleet.volumes.values()), writer)
         for volume in fleet.volumes.values():
-            outcome = fleet.save(volume, writer)
+            outcome = outcomes[volume.name]
             if 'error' not in outcome:
                 saved.volumes += 1
-                saved.notes += [f'Volume {volume} {TORN}.'] if outcome.get('torn') else []
+                saved.missing += torn(volume, outcome)
             elif fleet.is_deleted(volume):
                 saved.notes.append(f'Volume {volume} was deleted during the backup.')
             else:

@@ -11,7 +11,7 @@ from kcore.meta.objects import is_pod_finished, name_of
 from kctl.api.http import Http
 from kctl.backup.file import contents, reading, writing
 from kctl.backup.relocation import claims_of
-from kctl.backup.volumes import TORN, Fleet, Volume, disowned
+from kctl.backup.volumes import Fleet, Volume, disowned, torn
 from kctl.local.layout import ClusterError
 
 
@@ -34,9 +34,9 @@ def _only(volumes: list[Volume], what: str, where: str) -> Volume:
 def save(fleet: Fleet, volume: Volume, file: Path, passphrase: str, env: Env) -> list[str]:
     """Write one volume to an encrypted file, and return warnings. Raises ClusterError, OSError."""
     with writing(file, {'kind': 'volume'}, passphrase, env) as writer:
-        if 'error' in (outcome := fleet.save(volume, writer)):
+        if 'error' in (outcome := fleet.save([volume], writer)[volume.name]):
             raise ClusterError(f'{volume} was not saved: {outcome["error"]}.')
-    return [f'It {TORN}.'] if outcome.get('torn') else []
+    return torn(volume, outcome)
 
 
 def restore(http: Http, fleet: Fleet, volume: Volume, file: Path, passphrase: str, *, source: str) -> list[str]:
@@ -62,7 +62,8 @@ def restore(http: Http, fleet: Fleet, volume: Volume, file: Path, passphrase: st
 
     outcome = fleet.replace(volume, archive())
     kept = [f'Its earlier data are kept on {volume.nodes[0]} in {outcome["kept"]}.'] if outcome['kept'] else []
-    return kept + disowned(volume, outcome)
+    position = next(n for n, one in saved.items() if one is wanted)
+    return kept + disowned(volume, outcome) + torn(wanted, parts[position].outcome)
 
 
 def _require_unused(http: Http, volume: Volume) -> None:

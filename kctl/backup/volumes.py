@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import orjson
 from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
@@ -14,11 +14,12 @@ from kctl.api.http import Http
 from kctl.backup.file import Part, Writer
 from kctl.errors import Refused, Unreachable
 from kctl.local.layout import ClusterError
-from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT
+from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT, VOLUME
 
 SILENCE_S = 12 * BEAT_S
 FRAME_BYTES_MAX = 1 << 20
-TORN = 'changed while it was read, so its files are not from one moment'
+Frames = Iterator[tuple[bytes, bytes]]
+"""The kind and the content of each frame of a node's answer."""
 
 
 class Volume(BaseModel):
@@ -79,19 +80,42 @@ class Fleet:
                 raise
             return []
 
-    def save(self, volume: Volume, writer: Writer) -> Obj:
-        """Write a volume as a part, from any node of its store. Returns the outcome."""
-        outcome = {'error': 'no node has its volume store'}
-        for node in volume.nodes:
-            if node in self._silent:
-                outcome = {'error': self._silent[node]}
-                continue
-            writer.begin({'kind': 'volume', **volume.model_dump()})
-            outcome = self._call(node, f'{volume.name}/export', {'snapshot': volume.snapshot}, b'', writer.write)
-            writer.end(outcome)
-            if node not in self._silent:
-                break
-        return outcome
+    def save(self, volumes: Sequence[Volume], writer: Writer) -> dict[str, Obj]:
+        """Write volumes as parts, and return their outcomes by name. Those of one store are from one moment."""
+        stores: dict[str, list[Volume]] = {}
+        for volume in volumes:
+            stores.setdefault(volume.store, []).append(volume)
+        outcomes: dict[str, Obj] = {}
+        for together in stores.values():
+            waiting = {volume.name: volume for volume in together}
+            error = 'no node has its volume store'
+            for node in together[0].nodes:
+                if waiting and node not in self._silent:
+                    try:
+                        for name, outcome in self._export(node, dict(waiting), writer):
+                            outcomes[name] = _told_by(node, outcome)
+                            del waiting[name]
+                    except (Refused, Unreachable) as e:
+                        self._give_up(node, e)
+                error = self._silent.get(node, error)
+            outcomes |= {name: {'error': error} for name in waiting}
+        return outcomes
+
+    def _export(self, node: str, volumes: dict[str, Volume], writer: Writer) -> Iterator[tuple[str, Obj]]:
+        """Write each volume that the node sends, and yield its name and outcome. Raises Refused, Unreachable."""
+        try:
+            frames = self._post(node, 'export', {}, orjson.dumps(list(volumes)))
+            while volumes:
+                name = _next_name(frames)
+                if name not in volumes:
+                    raise Unreachable('its answer is malformed')
+                yield name, _write_part(volumes.pop(name), frames, writer)
+        except Refused as e:
+            if e.code != 404:
+                raise
+            for name, volume in volumes.items():  # an agent of 0.2.1 sends one at a time, and pauses no pod
+                frames = self._post(node, f'{name}/export', {'snapshot': volume.snapshot}, b'')
+                yield name, _write_part(volume, frames, writer)
 
     def is_deleted(self, volume: Volume) -> bool:
         """Whether the volume is known to have been deleted since it was listed."""
@@ -104,7 +128,12 @@ class Fleet:
         """Send an archive to a node to replace the volume's data, and return the outcome. Raises ClusterError."""
         if not volume.nodes:
             raise ClusterError(f'no node has the volume store of {volume}.')
-        outcome = self._call(volume.nodes[0], f'{volume.name}/import', {'size': volume.size}, archive, len)
+        node = volume.nodes[0]
+        try:
+            frames = self._post(node, f'{volume.name}/import', {'size': volume.size}, archive)
+            outcome = _told_by(node, _until_result(frames, len))
+        except (Refused, Unreachable) as e:
+            outcome = {'error': self._give_up(node, e)}
         if 'error' in outcome:
             raise ClusterError(f'{volume} was not restored: {outcome["error"]}.')
         return outcome
@@ -121,17 +150,15 @@ class Fleet:
                 names.update(tag for image in images if image['pinned'] for tag in image['tags'])
         return sorted(names)
 
-    def _call(
-        self, node: str, path: str, query: Obj, body: bytes | Iterator[bytes], take: Callable[[bytes], object]
-    ) -> Obj:
+    def _post(self, node: str, path: str, query: Obj, body: bytes | Iterator[bytes]) -> Frames:
         url = f'{NODES.path(name=node)}/proxy/volumes/{path}'
-        try:
-            outcome = _unframe(self._http.stream(url, query, body=body, silence_s=SILENCE_S), take)
-        except (Refused, Unreachable) as e:
-            why = 'it runs a release that does not send volumes' if isinstance(e, Refused) and e.code == 404 else e
-            self._silent[node] = f'node {node}: {why}'
-            return {'error': self._silent[node]}
-        return {'error': f'node {node}: {outcome["error"]}'} if 'error' in outcome else outcome
+        return _frames(self._http.stream(url, query, body=body, silence_s=SILENCE_S))
+
+    def _give_up(self, node: str, error: Refused | Unreachable) -> str:
+        """Note that a node does not answer, and return the reason."""
+        is_old = isinstance(error, Refused) and error.code == 404
+        self._silent[node] = f'node {node}: {"it runs a release that does not send volumes" if is_old else error}'
+        return self._silent[node]
 
 
 def has_data(local: Obj) -> bool:
@@ -141,8 +168,8 @@ def has_data(local: Obj) -> bool:
     return not (unmade or spec.get('deleted') or spec.get('recycle') or spec['store'] == SIMULATED)
 
 
-def _unframe(chunks: Iterable[bytes], take: Callable[[bytes], object]) -> Obj:
-    """Pass the data frames of a node's answer to `take`, and return its final result. Raises Unreachable."""
+def _frames(chunks: Iterable[bytes]) -> Frames:
+    """Cut a node's answer into frames. Raises Unreachable at its end, since a reader knows how many it needs."""
     rest = bytearray()
     for chunk in chunks:
         rest += chunk
@@ -152,12 +179,37 @@ def _unframe(chunks: Iterable[bytes], take: Callable[[bytes], object]) -> Obj:
                 raise Unreachable('its answer is malformed')
             if len(rest) < (end := FRAME.size + size):
                 break
-            data = bytes(rest[FRAME.size : end])
+            yield kind, bytes(rest[FRAME.size : end])
             del rest[:end]
-            if kind == RESULT:
-                return _result(data)
-            take(data)
     raise Unreachable('it closed the connection')
+
+
+def _next_name(frames: Frames) -> str:
+    return next(data for kind, data in frames if kind == VOLUME).decode(errors='replace')
+
+
+def _until_result(frames: Frames, take: Callable[[bytes], object]) -> Obj:
+    """Pass the data of the next frames to `take`, and return the result that follows them."""
+    while True:
+        kind, data = next(frames)
+        if kind == RESULT:
+            return _result(data)
+        take(data)
+
+
+def _write_part(volume: Volume, frames: Frames, writer: Writer) -> Obj:
+    writer.begin({'kind': 'volume', **volume.model_dump()})
+    try:
+        outcome = _until_result(frames, writer.write)
+    except (Refused, Unreachable) as e:
+        writer.end({'error': str(e)})
+        raise
+    writer.end(outcome)
+    return outcome
+
+
+def _told_by(node: str, outcome: Obj) -> Obj:
+    return {'error': f'node {node}: {outcome["error"]}'} if 'error' in outcome else outcome
 
 
 def _result(data: bytes) -> Obj:
@@ -165,6 +217,14 @@ def _result(data: bytes) -> Obj:
         return dict(orjson.loads(data))
     except (ValueError, TypeError):
         raise Unreachable('its answer is malformed') from None
+
+
+def torn(volume: Volume, outcome: Obj) -> list[str]:
+    """A warning if a volume was saved from different moments."""
+    if not outcome.get('torn'):
+        return []
+    why = outcome.get('why', 'its node runs a release that pauses no pods')
+    return [f'Volume {volume} changed while it was read, so a database may not start from it: {why}.']
 
 
 def disowned(volume: Volume, outcome: Obj) -> list[str]:

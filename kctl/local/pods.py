@@ -15,6 +15,7 @@ import psutil
 from kcore.env import Env
 from kctl.local.processes import survivors
 from kctl.local.termination import Termination, needs_order
+from knode.localvolumes.pause import resume_abandoned
 from knode.node.linux import host
 from knode.pods import memory_volumes
 from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
@@ -49,6 +50,8 @@ class Pod:
 def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
     """Terminate the pods of these nodes concurrently, and return how many ran. The agents must have stopped."""
     nodes = list(nodes)
+    for node in nodes:
+        resume_abandoned(data / node, env)
     pods = [pod for node in nodes for pod in _pods(data / node, env)]
     shims = _shims(pods)
 
@@ -61,11 +64,6 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
         memory_volumes.discard(data / node)
         cgroups.discard(env, data / node)
     return len(shims)
-
-
-def running(data: Path, nodes: Iterable[str], env: Env) -> dict[psutil.Process, Pod]:
-    """The pods of these nodes that run, by their shims."""
-    return _shims(pod for node in nodes for pod in _pods(data / node, env))
 
 
 def _shims(pods: Iterable[Pod]) -> dict[psutil.Process, Pod]:

@@ -26,9 +26,8 @@ from kcore.features.choice import INHERITED, Choice
 from kcore.meta.objects import Obj, key_of, name_of
 from kcore.statefile import read_state
 from kctl.backup.file import new_file
-from kctl.backup.relocation import claims_of
 from kctl.backup.volumes import has_data
-from kctl.local import clusters, external_store, intact, lock, places, pods
+from kctl.local import clusters, external_store, intact, lock, places
 from kctl.local.components import everyone
 from kctl.local.layout import CONFIG_FILE, ClusterError, Layout
 from kctl.local.plan import SECRET_KEYS
@@ -194,10 +193,9 @@ class _Saving:
 
     def _write_volumes(self, ids: Ids | None) -> dict[str, Any]:
         jobs = [Job(f'volume {name}', 'volume', Path(self._store.data(name))) for name in self._volumes]
-        agents = [component.name for component in everyone(self.layout) if component.role == 'node']
-        shims = pods.running(self.layout.data, agents, self.env) if jobs else {}
-        writers = [shim for shim, pod in shims.items() if pod.checkpoint is None or claims_of(pod.checkpoint.pod)]
-        packed = pause.while_paused(writers, partial(trees.pack, self.fd, jobs, ids), self.env)
+        nodes = [self.layout.data / one.name for one in everyone(self.layout) if one.role == 'node']
+        volumes = [str(job.tree) for job in jobs]
+        packed = pause.while_paused(nodes, volumes, partial(trees.pack, self.fd, jobs, ids), self.env)
         return {
             name: {'part': part, 'size': self._volumes[name]} for name, part in zip(self._volumes, packed, strict=True)
         }

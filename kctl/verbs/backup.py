@@ -27,7 +27,8 @@ from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: bool) -> None:
     """Write the cluster's objects, keys and volumes to an encrypted FILE, or to a new file in that directory.
 
-    If a volume cannot be read, the file holds the rest and the exit code is 1.
+    Pods are paused while their volumes are copied. If a volume cannot be read, or changes all the same, the file
+    holds the rest and the exit code is 1.
     """
     with imports.quickly():
         from kctl.backup.save import default_name, save  # noqa: PLC0415

@@ -1,17 +1,21 @@
 """The agent's `/volumes` routes, which backups call through `nodes/proxy`.
 
-    POST /volumes/NAME/export[?snapshot=1]   responds with the volume's `archive`
-    POST /volumes/NAME/import?size=BYTES     body: an archive that replaces the volume's data
+    POST /volumes/export                     body: a JSON list of names. Responds with these volumes from one moment
+    POST /volumes/NAME/export                responds with one volume
+    POST /volumes/NAME/import?size=BYTES     body: an `archive` that replaces the volume's data
 
-Both are POST because that needs the verb `create`, like an exec into any pod of the node. Monitoring has only `get`.
+All are POST because that needs the verb `create`, like an exec into any pod of the node. Monitoring has only `get`.
 A response is a series of frames: DATA, which may be empty to show that the node is alive, and last a RESULT in JSON.
+The first route sends such a series for each volume, after a frame VOLUME with its name.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import struct
+from collections.abc import Coroutine
 from typing import NoReturn
 
 import orjson
@@ -19,59 +23,102 @@ import structlog
 from aiohttp import web
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kcore.tasks import first
-from knode.localvolumes.store import Store, converse
+from knode.localvolumes.export import Export
+from knode.localvolumes.store import Call, Store, converse
 
 log = structlog.get_logger('knode.storage')
 
 FRAME = struct.Struct('>cI')
 """The header of a response frame: its kind and length."""
 DATA, RESULT = b'D', b'R'
+VOLUME = b'V'
 BEAT_S = 5.0
 NAME = '[a-z0-9][-a-z0-9.]*'
 """The pattern of a volume's name. The store's own directories begin with a dot."""
 
 
 class VolumeHandlers:
-    def __init__(self, store: Store, env: Env) -> None:
-        self._store, self._env = store, env
+    def __init__(self, store: Store, env: Env, *, pause_max_s: float) -> None:
+        self._store = store
+        self._env = env
+        self._pause_max_s = pause_max_s
 
     def routes(self) -> list[web.RouteDef]:
         volume = f'/volumes/{{name:{NAME}}}'
-        return [web.post(f'{volume}/export', self._export), web.post(f'{volume}/import', self._import)]
+        return [
+            web.post('/volumes/export', self._export_many),
+            web.post(f'{volume}/export', self._export_one),
+            web.post(f'{volume}/import', self._import),
+        ]
 
-    async def _export(self, request: web.Request) -> web.StreamResponse:
-        return await _serve(
-            request, 'export', self._store.home(request.match_info['name']), 'snapshot' in request.query
-        )
+    async def _export_many(self, request: web.Request) -> web.StreamResponse:
+        try:
+            names = orjson.loads(await request.read())
+        except ValueError:
+            names = None
+        if not isinstance(names, list) or not all(isinstance(name, str) and re.fullmatch(NAME, name) for name in names):
+            raise web.HTTPBadRequest(text='the body must be a JSON list of names of volumes')
+        return await self._export(_Answer(request, named=True), list(dict.fromkeys(names)))
+
+    async def _export_one(self, request: web.Request) -> web.StreamResponse:
+        return await self._export(_Answer(request, named=False), [request.match_info['name']])
+
+    async def _export(self, answer: _Answer, names: list[str]) -> web.StreamResponse:
+        await answer.begin()
+        return await answer.during(Export(self._store, answer, self._env, pause_max_s=self._pause_max_s).run(names))
 
     async def _import(self, request: web.Request) -> web.StreamResponse:
-        name, size = request.match_info['name'], int(request.query.get('size', ''))
-        return await _serve(request, 'replace', self._store.home(name), size, self._store.aside(name, self._env))
+        name = request.match_info['name']
+        call = (
+            'replace',
+            self._store.home(name),
+            int(request.query.get('size', '')),
+            self._store.aside(name, self._env),
+        )
+        answer = _Answer(request, named=False)
+
+        async def work() -> None:
+            # The answer begins only after the body: a client that is still sending reads nothing.
+            await answer.finish(name, await converse(call, request.content.iter_any(), sent=answer.begin))
+
+        return await answer.during(work())
 
 
-async def _serve(request: web.Request, *call: object) -> web.StreamResponse:
-    response = web.StreamResponse(headers={'Content-Type': 'application/octet-stream'})
-    begun = asyncio.Event()
+class _Answer:
+    """The frames of one response. It is the `Receiver` of an export."""
 
-    async def send(data: bytes, kind: bytes = DATA) -> None:
-        await response.write(FRAME.pack(kind, len(data)) + data)
+    def __init__(self, request: web.Request, *, named: bool) -> None:
+        self._request = request
+        self._named = named
+        self._response = web.StreamResponse(headers={'Content-Type': 'application/octet-stream'})
+        self._begun = asyncio.Event()
 
-    async def begin() -> None:
-        await response.prepare(request)  # only after the body: a client that is still sending reads nothing
-        begun.set()
+    async def begin(self) -> None:
+        await self._response.prepare(self._request)
+        self._begun.set()
 
-    async def beat() -> NoReturn:
-        await begun.wait()
+    async def during(self, work: Coroutine[object, object, None]) -> web.StreamResponse:
+        """Do the work, and show meanwhile that the node is alive. The work is cancelled if the client leaves."""
+        with contextlib.suppress(ConnectionError):
+            await first(work, self._beat())
+        return self._response
+
+    async def stream(self, name: str, call: Call) -> Obj:
+        if self._named:
+            await self._send(name.encode(), VOLUME)
+        return await converse(call, self._request.content.iter_any(), receive=self._send)
+
+    async def finish(self, name: str, outcome: Obj) -> None:
+        log.info('volume transferred', path=self._request.path, volume=name, err=outcome.get('error', ''))
+        await self._send(orjson.dumps(outcome), RESULT)
+
+    async def _send(self, data: bytes, kind: bytes = DATA) -> None:
+        await self._response.write(FRAME.pack(kind, len(data)) + data)
+
+    async def _beat(self) -> NoReturn:
+        await self._begun.wait()
         while True:
-            await send(b'')
+            await self._send(b'')
             await asyncio.sleep(BEAT_S)
-
-    async def work() -> None:
-        result = await converse(call, request.content.iter_any(), sent=begin, receive=send)
-        log.info('volume transferred', path=request.path, err=result.get('error', ''))
-        await send(orjson.dumps(result), RESULT)
-
-    with contextlib.suppress(ConnectionError):  # the client has left
-        await first(work(), beat())
-    return response

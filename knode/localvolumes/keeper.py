@@ -19,6 +19,7 @@ from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, OWN_ROOT, STORE
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.tasks import start_restarting
+from knode.localvolumes import pause
 from knode.localvolumes.handlers import VolumeHandlers
 from knode.localvolumes.operations import SCRATCH
 from knode.localvolumes.store import Call, Store, perform
@@ -32,6 +33,8 @@ log = structlog.get_logger('knode.storage')
 
 WORKERS = 4
 RETRY_BASE_S, RETRY_CAP_S = 0.25, 30.0
+ABANDONED_S = 1.0
+"""The period of the search for pods whose pauser is gone."""
 PAUSE_FACTOR = 50
 """The pause after measuring is at least this many times as long as the measuring."""
 
@@ -44,7 +47,7 @@ class VolumeKeeper:
         self._announce, self._root = announce, root
         self._config, self._client, self._env = config, client, client.env
         self.store = Store(config.volume_store)
-        self.routes = VolumeHandlers(self.store, self._env).routes()
+        self.routes = VolumeHandlers(self.store, self._env, pause_max_s=config.volume_pause_max_s).routes()
         self._id = ''
         self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=RETRY_BASE_S, cap_s=RETRY_CAP_S)
         self._informer = Informer(
@@ -65,8 +68,17 @@ class VolumeKeeper:
         async with asyncio.TaskGroup() as group:
             start_restarting(group, 'watch volumes', self._informer.run, self._env)
             start_restarting(group, 'measure volumes', self._measure, self._env)
+            start_restarting(group, 'resume paused pods', self._resume_abandoned, self._env)
             for number in range(WORKERS):
                 start_restarting(group, f'volume worker {number}', self._work, self._env)
+
+    async def _resume_abandoned(self) -> NoReturn:
+        pause.resume_abandoned(self._config.data_dir, self._env)
+        self.store.add_agent(self._config.name, self._config.data_dir)
+        while True:
+            await routine.sleep(ABANDONED_S)
+            if pause.resume_abandoned(self._config.data_dir, self._env):
+                log.warning('pods resumed: what paused them has ended')
 
     def _changed(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None and (old is None or old['spec'] != new['spec']) and self._next_call(new):

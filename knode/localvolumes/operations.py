@@ -18,11 +18,12 @@ from typing import Any
 
 from knode.images.layers.overlay import sync
 from knode.images.layers.tree import remove
-from knode.localvolumes import archive, quota, trees
+from knode.localvolumes import ahead, archive, quota, trees
 from knode.runtime.shim import kernel
 from knode.runtime.shim.contract import UNOWNED
 
 DATA, DRAFT = 'data', 'draft'
+AHEAD = 'ahead'
 COPY_ATTEMPTS = 3
 """A copy is repeated if its source changed meanwhile. The last one is kept, and reported as torn."""
 SCRATCH = '.scratch'
@@ -76,22 +77,56 @@ def _copy(source: str, draft: str) -> bool:
     return True
 
 
-def export(home: str, snapshot: bool, fd: int) -> Status:
-    """Write a volume's archive. A copy is quicker than the network and can be repeated, so one is made if it fits."""
-    data, disk = f'{home}/{DATA}', os.statvfs(store := os.path.dirname(home))
+def fingerprint(home: str) -> Status:
+    return {'fingerprint': trees.fingerprint(f'{home}/{DATA}')}
+
+
+def copy_ahead(home: str, scratch: str) -> Status:
+    """Do as much of `copy_aside` as is possible while the volume's pods run."""
+    own = f'{scratch}/{os.path.basename(home)}'
+    if ahead.is_possible(scratch) and not trees.has_reflinks(scratch):
+        with _locked(home, fcntl.LOCK_SH), _within_room(home, own):
+            ahead.Ahead(f'{own}/{AHEAD}').fill(f'{home}/{DATA}')
+    return {}
+
+
+def copy_aside(home: str, scratch: str, before: int | None) -> Status:
+    """Copy a volume into a scratch directory. The copy is torn if the volume no longer has the fingerprint `before`."""
+    own = f'{scratch}/{os.path.basename(home)}'
+    remove(draft := f'{own}/{DRAFT}')
+    with _locked(home, fcntl.LOCK_SH), _within_room(home, own):
+        trees.copy(f'{home}/{DATA}', draft, ahead.Ahead(f'{own}/{AHEAD}').copy_content)
+        return {'path': draft, 'torn': trees.fingerprint(f'{home}/{DATA}') != before}
+
+
+@contextlib.contextmanager
+def _within_room(home: str, own: str) -> Iterator[None]:
+    """Refuse a copy into `own` that would fill the disk, and remove one that fails."""
+    os.makedirs(own, 0o700, exist_ok=True)
+    try:
+        disk = os.statvfs(own)
+        room = (disk.f_bavail - disk.f_blocks * FREE_SHARE_MIN) * disk.f_frsize + trees.used_bytes(own)
+        if not trees.has_reflinks(own) and trees.used_bytes(f'{home}/{DATA}') >= room:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), own)
+        yield
+    except OSError:
+        remove(own)
+        raise
+
+
+def export_copy(path: str, fd: int) -> Status:
+    """Write the archive of a copy that `copy_aside` has made."""
+    with os.fdopen(fd, 'wb') as out:
+        archive.pack(path, out)
+    return {}
+
+
+def export(home: str, before: int | None, fd: int) -> Status:
+    """Write a volume's archive. It is torn if the volume changes meanwhile, or has lost the fingerprint `before`."""
+    data = f'{home}/{DATA}'
     with _locked(home, fcntl.LOCK_SH), os.fdopen(fd, 'wb') as out:
-        room = (disk.f_bavail - disk.f_blocks * FREE_SHARE_MIN) * disk.f_frsize
-        if not snapshot and (trees.used_bytes(data) < room or trees.has_reflinks(store)):
-            with contextlib.ExitStack() as stack:
-                try:
-                    torn = _copy(home, draft := f'{stack.enter_context(_scratch(store))}/{DRAFT}')
-                except OSError as e:
-                    if e.errno not in (errno.ENOSPC, errno.EDQUOT, errno.ENAMETOOLONG):  # these concern only a copy
-                        raise
-                else:
-                    archive.pack(draft, out)
-                    return {'torn': torn}
-        before = trees.fingerprint(data)
+        if before is None:
+            before = trees.fingerprint(data)
         archive.pack(data, out)
         return {'torn': trees.fingerprint(data) != before}
 

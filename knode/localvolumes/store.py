@@ -20,6 +20,8 @@ from kcore.tasks import start_detached, stop
 from knode.node.linux import userns
 
 PROGRAM = str(Path(__file__).parent / '__main__.py')
+AGENTS = '.agents'
+"""The directory of a store that has a link to the directory of each agent that uses it."""
 READ_BYTES = 1 << 18
 Call = Sequence[object]
 """The name of a function in `operations`, then its arguments."""
@@ -35,6 +37,18 @@ class Store:
         with contextlib.suppress(FileExistsError):
             (self.root / '.id').symlink_to(new_id)  # atomic among agents, and needs no free block
         return self.id(), shutil.disk_usage(self.root).total
+
+    def add_agent(self, name: str, directory: Path) -> None:
+        """Let other agents of the store find this one's pods, which may have the same volumes. Raises OSError."""
+        link = self.root / AGENTS / name
+        if link.resolve() != directory.resolve():
+            link.parent.mkdir(0o700, exist_ok=True)
+            link.unlink(missing_ok=True)
+            link.symlink_to(directory.resolve())
+
+    def agents(self) -> list[Path]:
+        """The directories of the agents that use the store."""
+        return [link.resolve() for link in self.root.glob(f'{AGENTS}/*') if os.access(link, os.R_OK | os.W_OK)]
 
     def id(self) -> str:
         """The store's id; empty if the store was never opened."""

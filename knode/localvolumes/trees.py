@@ -11,7 +11,8 @@ import errno
 import fcntl
 import os
 import stat
-from collections.abc import Iterator
+import zlib
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 DEPTH_MAX = 256
@@ -67,11 +68,28 @@ def used_bytes(root: str) -> int:
 
 
 def fingerprint(root: str) -> int:
-    """A value that changes when a file is written, added, renamed or removed. Comparable only within one process."""
-    return sum(hash((e.path, e.stat.st_ino, e.stat.st_ctime_ns, e.stat.st_size)) for e in walk(root))
+    """A value that changes when a file is written, added, renamed or removed."""
+    # The hash of a text differs between processes, and that of numbers does not.
+    return sum(
+        hash((zlib.crc32(os.fsencode(e.path)), e.stat.st_ino, e.stat.st_ctime_ns, e.stat.st_size)) for e in walk(root)
+    )
 
 
-def copy(root: str, target: str) -> None:
+def copy_content(entry: Entry, new: str) -> None:
+    """Create a file with the content of a regular file."""
+    with opened(entry.pinned) as source, opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as target:
+        with contextlib.suppress(OSError):  # this file system has no reflinks
+            fcntl.ioctl(target, FICLONE, source)
+            return
+        size = os.fstat(source).st_size
+        for begin, count in extents(source, size, CHUNK_BYTES):
+            at = os.lseek(target, begin, os.SEEK_SET)
+            while at < begin + count and (sent := os.sendfile(target, source, at, begin + count - at)):
+                at += sent
+        os.ftruncate(target, size)
+
+
+def copy(root: str, target: str, content: Callable[[Entry, str], None] = copy_content) -> None:
     """Copy a tree with owners, modes, times, extended attributes, hard links and holes, but no sockets or devices."""
     linked: dict[int, str] = {}
     for entry in walk(root):
@@ -81,7 +99,7 @@ def copy(root: str, target: str) -> None:
             if entry.stat.st_nlink > 1 and linked.setdefault(entry.stat.st_ino, new) != new:
                 os.link(linked[entry.stat.st_ino], new)
                 continue
-            _copy_content(entry.pinned, new)
+            content(entry, new)
         elif stat.S_ISLNK(mode):
             os.symlink(os.readlink('', dir_fd=entry.fd), new)
         elif stat.S_ISFIFO(mode):
@@ -97,19 +115,6 @@ def has_reflinks(directory: str) -> bool:
         fcntl.ioctl(target, FICLONE, source)
         return True
     return False
-
-
-def _copy_content(old: str, new: str) -> None:
-    with opened(old) as source, opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as target:
-        with contextlib.suppress(OSError):  # this file system has no reflinks
-            fcntl.ioctl(target, FICLONE, source)
-            return
-        size = os.fstat(source).st_size
-        for begin, count in extents(source, size, CHUNK_BYTES):
-            at = os.lseek(target, begin, os.SEEK_SET)
-            while at < begin + count and (sent := os.sendfile(target, source, at, begin + count - at)):
-                at += sent
-        os.ftruncate(target, size)
 
 
 def extents(fd: int, size: int, bytes_max: int) -> Iterator[tuple[int, int]]:

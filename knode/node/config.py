@@ -59,6 +59,9 @@ class NodeConfig(Config):
         '', description='Maximum total size of claims in --volume-dir; default: its disk size.'
     )
     volume_stats_period_s: float = Field(60.0, gt=0, description='Interval between measurements of what claims use.')
+    volume_pause_max_s: float = Field(
+        120.0, ge=0, description='Longest pause of pods while a backup copies their volumes; 0: never pause them.'
+    )
     pod_manifest_path: Path | None = Field(None, description='Directory of static pod manifests.')
     components_dir: Path | None = Field(
         None, description="Directory of a supervisor's records of components, which are shown as mirror pods."

@@ -6,16 +6,22 @@ import json
 import os
 import re
 import shutil
+import subprocess
+import tempfile
 from functools import partial
+from pathlib import Path
 
 import pytest
 
+from kctl.backup.file import contents
+from kctl.saved.file import SavedFile
 from scripts.lab.cluster import LabCluster
 from scripts.lab.machines import Lab
 from tests.containers.conftest import ORDINARY
 from tests.registry.archives import docker_save
 from tests.registry.content import tar
-from tests.registry.recipes import shell
+from tests.registry.recipes import POSTGRES, postgres, shell
+from tests.support.steps import stepping
 from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(400), pytest.mark.needs('userns', 'minutes')]
@@ -149,3 +155,134 @@ def test_the_volumes_of_a_server_and_an_agent_are_restored_on_a_machine_of_anoth
         assert values(partial(kctl, check=False)) == written
         kctl('wait', '--for=condition=Ready', 'pod/db-0', 'pod/db-1')
         assert {file.stat().st_uid for file in fresh.home.glob('.kubeling/persistent-volumes/*/data/value')} == {1000}
+
+
+def pod_with_two_claims(script, user):
+    claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
+    mounts = [{'name': name, 'mountPath': f'/{name}'} for name in 'ab']
+    container = {'name': 'c', 'image': IMAGE, 'command': ['sh', '-ec', script], 'volumeMounts': mounts}
+    volumes = [{'name': name, 'persistentVolumeClaim': {'claimName': name}} for name in 'ab']
+    pod = {'containers': [container], 'volumes': volumes, 'securityContext': {'runAsUser': user}}
+    pod['terminationGracePeriodSeconds'] = 1
+    items = [{'kind': 'PersistentVolumeClaim', 'metadata': {'name': name}, 'spec': claim} for name in 'ab']
+    items.append({'kind': 'Pod', 'metadata': {'name': 'db'}, 'spec': pod})
+    return json.dumps({'apiVersion': 'v1', 'kind': 'List', 'items': [{'apiVersion': 'v1', **item} for item in items]})
+
+
+BUSY_POSTGRES = f"""
+PATH=$PATH:{POSTGRES}/bin
+initdb --no-sync --no-locale --username=postgres --wal-segsize=1 --waldir=/b/wal /a/pg
+postgres -D /a/pg -c fsync=off -c listen_addresses= -c shared_buffers=1MB -c min_wal_size=2MB -c max_wal_size=4MB &
+until pg_isready; do sleep 0.2; done
+psql -U postgres <<END
+create table account as select id, 0 as balance from generate_series(1, 20000) id;
+alter table account add primary key (id);
+create table transfer (id int primary key);
+do 'declare n int := 0; begin loop
+  n := n + 1;
+  update account set balance = balance - 1 where id = 1 + n * 7919 % 20000;
+  update account set balance = balance + 1 where id = 1;
+  insert into transfer values (n);
+  commit;
+  if n % 100 = 0 then checkpoint; end if;
+  if n = 100 then raise warning ''under load''; end if;
+  perform pg_sleep(0.002);
+end loop; end';
+END
+"""
+AUDIT = """select format('total %s, gaps %s, transfers %s.', (select sum(balance) from account), max(id) - count(*), \
+count(*)) from transfer
+"""
+RESTORES = int(os.environ.get('KUBELING_TEST_RESTORES', '2'))
+"""How many scheduled backups of PostgreSQL are restored. A long run takes 20."""
+
+
+def recovered(data):
+    """Let PostgreSQL recover from the restored volumes of a data directory, and return what `AUDIT` prints."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)
+        for name in ('pg', 'wal'):
+            (found,) = data.glob(f'persistent-volumes/*/data/{name}')
+            subprocess.run(['cp', '-a', found, folder], check=True)
+        for name in ('pg_wal', 'postmaster.pid'):  # they speak of the pod's paths and processes
+            Path(folder, 'pg', name).unlink()
+        Path(folder, 'pg/pg_wal').symlink_to(f'{folder}/wal')
+        argv = [f'{POSTGRES}/bin/postgres', '--single', '-F', '-D', f'{folder}/pg', 'postgres']
+        done = subprocess.run(argv, input=AUDIT, user=999, cwd=folder, capture_output=True, text=True, check=False)
+    return done.stdout + done.stderr
+
+
+@pytest.mark.needs('postgres', 'gosu', 'root')
+def test_a_postgresql_under_write_load_restores_from_each_scheduled_backup(new_cluster, tmp_path, schedule):
+    (tmp_path / 'image.tar').write_bytes(tar(docker_save([IMAGE], postgres()[0], Env=['PATH=/usr/bin:/bin'])))
+    cluster = new_cluster()
+    cluster.settings['KUBELING_BACKUP_PASSPHRASE'] = 'secret'
+    cluster.up('--stores=1', *schedule)
+    cluster.kctl('image', 'load', str(tmp_path / 'image.tar'))
+    cluster.kctl('create', '-f-', stdin=pod_with_two_claims(BUSY_POSTGRES, 999))
+    until(lambda: cluster.kctl('logs', 'db', check=False).stdout, lambda log: 'under load' in log)
+
+    def journal():
+        return json.loads((cluster.data / 'backups.json').read_text())
+
+    def next_backup(after):
+        """The file of a scheduled backup that is later than this one."""
+        entries = until(journal, lambda found: found['made'] and found['made'][-1]['path'] != after)
+        assert entries['made'][-1]['complete'], (cluster.data / 'logs/backup.log').read_text()
+        return entries['made'][-1]['path']
+
+    until((cluster.data / 'backups.json').exists)
+    file = next_backup(next_backup(''))  # the first may have begun before the load
+    transfers = 0
+    for _ in range(RESTORES):
+        file = next_backup(file)
+        kept = shutil.copy(file, tmp_path / 'kept.backup')
+        cluster.kctl('restore', str(kept), f'--data-dir={tmp_path}/restored')
+        audit = recovered(tmp_path / 'restored')
+        found = re.search(r'total 0, gaps 0, transfers (\d+)', audit)
+        assert found, audit
+        assert int(found[1]) > transfers, 'the pod has not gone on'
+        transfers = int(found[1])
+        shutil.rmtree(tmp_path / 'restored')
+
+
+def test_a_save_or_a_backup_that_is_killed_at_any_step_leaves_pods_running_and_earlier_files_whole(
+    new_cluster, tmp_path, image
+):
+    cluster = new_cluster()
+    cluster.prefix = ORDINARY if os.geteuid() == 0 else ()
+    cluster.settings['KUBELING_BACKUP_PASSPHRASE'] = 'secret'
+    cluster.up('--stores=1', '--nodes=1')
+    cluster.kctl('image', 'load', image)
+    cluster.kctl('create', '-f-', stdin=pod_with_two_claims('while echo >>/a/n; do echo >>/b/n; sleep 0.02; done', 0))
+    counter, _ = until(lambda: [*cluster.data.glob('persistent-volumes/*/data/n')], lambda found: len(found) == 2)
+    (files := tmp_path / 'files').mkdir()
+    where = f'--data-dir={cluster.data}'
+
+    def assert_the_pod_writes(step):
+        size = counter.stat().st_size
+        until_sync(lambda: (counter.stat().st_size, step), lambda found: found[0] > size, within_s=60)
+
+    with stepping('kctl', env=cluster.environment, cwd=tmp_path, prefix=cluster.prefix) as kctl:
+        first = kctl.run('cluster', 'save', f'{files}/saved', where)
+        assert first.code == 0, first.output
+        earlier = (files / 'saved').read_bytes()
+        steps = []
+        for step in kctl.killed_at_each_step('cluster', 'save', f'{files}/saved', where):
+            steps.append(step)
+            assert_the_pod_writes(step)
+            if (files / 'saved').read_bytes() != earlier:
+                with (files / 'saved').open('rb') as stream:
+                    SavedFile.of(files / 'saved', stream.fileno()).verify()
+                earlier = (files / 'saved').read_bytes()
+        assert any('os.kill' in step for step in steps), steps
+
+        earlier = (files / 'saved').read_bytes()
+        for step in kctl.killed_at_each_step('backup', f'{files}/backup', where):
+            assert_the_pod_writes(step)
+            if (files / 'backup').exists():
+                assert len(contents(files / 'backup', 'secret')[1]) >= 3, step
+                (files / 'backup').unlink()
+        assert (files / 'saved').read_bytes() == earlier
+    assert sorted(os.listdir(files)) == ['backup', 'saved']
+    assert cluster.get('pod/db')['status']['containerStatuses'][0]['restartCount'] == 0

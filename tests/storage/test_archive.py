@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from knode.localvolumes import archive, operations, trees
+from knode.localvolumes import ahead, archive, operations, trees
 from tests.storage.test_operations import data, listing  # noqa: F401 — fixture
 
 FILE, LINK, DIRECTORY = stat.S_IFREG | 0o666, stat.S_IFLNK | 0o777, stat.S_IFDIR | 0o777
@@ -26,13 +26,21 @@ def descriptor(path, flags=os.O_RDONLY):
     return os.open(path, flags)
 
 
-def exported(data, file):  # noqa: F811
-    return operations.export(str(data.parent), False, descriptor(file, os.O_WRONLY | os.O_CREAT))
+def exported(data, file, *, from_a_copy=False):  # noqa: F811
+    home = str(data.parent)
+    out = descriptor(file, os.O_WRONLY | os.O_CREAT)
+    if not from_a_copy:
+        return operations.export(home, None, out)
+    os.mkdir(f'{file}.copies')
+    operations.copy_ahead(home, f'{file}.copies')
+    copy = operations.copy_aside(home, f'{file}.copies', operations.fingerprint(home)['fingerprint'])
+    return operations.export_copy(copy.pop('path'), out) | copy
 
 
-@pytest.mark.parametrize('free_share_min', [0, 1], ids=['from a copy', 'in place'])
-def test_an_archived_volume_keeps_owners_modes_times_links_and_holes(data, tmp_path, monkeypatch, free_share_min):  # noqa: F811
-    monkeypatch.setattr(operations, 'FREE_SHARE_MIN', free_share_min)
+@pytest.mark.parametrize('from_a_copy', [True, False], ids=['from a copy', 'in place'])
+def test_an_archived_volume_keeps_owners_modes_times_links_and_holes(data, tmp_path, monkeypatch, from_a_copy):  # noqa: F811
+    monkeypatch.setattr(operations, 'FREE_SHARE_MIN', 0)
+    monkeypatch.setattr(ahead, 'SETTLED_NS', 0)
     with (data / 'sparse').open('wb') as file:
         file.write(b'data' * 400_000)
         file.seek(8 << 20)
@@ -43,7 +51,7 @@ def test_an_archived_volume_keeps_owners_modes_times_links_and_holes(data, tmp_p
     if os.geteuid() == 0:
         os.chown(data / 'sparse', 999, 998)
     (data / 'sparse').chmod(0o4755)
-    assert exported(data, tmp_path / 'stream') == {'torn': False}
+    assert exported(data, tmp_path / 'stream', from_a_copy=from_a_copy) == {'torn': False}
     assert operations.unpack(f'{tmp_path}/new', 1, descriptor(tmp_path / 'stream')) == {'disowned': 0}
     assert listing(tmp_path / 'new/data') == listing(data)
     with (tmp_path / 'new/data/sparse').open('rb') as file:
@@ -51,14 +59,25 @@ def test_an_archived_volume_keeps_owners_modes_times_links_and_holes(data, tmp_p
         assert os.pread(file.fileno(), 5, 8 << 20) == b'more\0'
         assert file.seek(0, os.SEEK_END) == 12 << 20
     assert trees.used_bytes(f'{tmp_path}/new/data') < 4 << 20
-    assert not list(tmp_path.glob('.scratch/*'))
+
+
+def test_a_large_file_is_copied_during_the_pause_only_if_it_has_changed(data, tmp_path, monkeypatch):  # noqa: F811
+    for name in ('resting', 'written'):
+        (data / name).write_bytes(bytes(ahead.LARGE_BYTES))
+    monkeypatch.setattr(ahead, 'SETTLED_NS', 0)
+    ahead.Ahead(f'{tmp_path}/ahead').fill(str(data))
+    with (data / 'written').open('ab') as file:
+        file.write(b'more')
+    trees.copy(str(data), f'{tmp_path}/copy', ahead.Ahead(f'{tmp_path}/ahead').copy_content)
+    assert listing(tmp_path / 'copy').keys() == listing(data).keys()
+    assert (tmp_path / 'copy/written').read_bytes() == (data / 'written').read_bytes()
+    (early,) = (tmp_path / 'ahead').iterdir()
+    assert early.samefile(tmp_path / 'copy/resting')
 
 
 def test_a_file_that_shrinks_while_it_is_read_is_reported_and_the_archive_stays_readable(data, tmp_path, monkeypatch):  # noqa: F811
     (data / 'log').write_bytes(b'x' * (3 << 20))
     pread = os.pread
-    monkeypatch.setattr(operations, 'FREE_SHARE_MIN', 1)
-    monkeypatch.setattr(trees, 'has_reflinks', lambda _: False)
     monkeypatch.setattr(os, 'pread', lambda *where: (pread(*where), os.truncate(data / 'log', 5))[0])
     assert exported(data, tmp_path / 'stream') == {'torn': True}
     operations.unpack(f'{tmp_path}/new', 1, descriptor(tmp_path / 'stream'))

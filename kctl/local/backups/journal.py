@@ -23,7 +23,7 @@ class Made(TypedDict):
     id: str
     """The backup's identity, which distinguishes it from another file that got its name later."""
     complete: bool
-    """Whether the backup has all volumes."""
+    """Whether the backup has all volumes, and none of them is torn."""
 
 
 @dataclass(slots=True)

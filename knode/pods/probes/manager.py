@@ -20,6 +20,7 @@ from kcore import routine
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.restarts import restart_policy
 from kcore.tasks import start_detached
+from knode.localvolumes.pause import is_paused
 from knode.node.errors import ProbeError, ShimError
 from knode.pods.execute import capture
 from knode.pods.host import Host
@@ -108,6 +109,9 @@ class Prober:
                 ok, text = self._scripted(key, r) or await self._once(probe, c, r)
             except ProbeError as e:  # it says nothing about the container: the counts stay
                 self._emit(c, f'{KINDS[key]} probe errored and resulted in unknown state: {e}')
+                await asyncio.sleep(float(probe.get('periodSeconds') or 10))
+                continue
+            if not ok and is_paused(self._pod.paths.root, self._host.env):  # while its volumes are read
                 await asyncio.sleep(float(probe.get('periodSeconds') or 10))
                 continue
             took = self._host.env.clock.monotonic() - begun

@@ -2,6 +2,7 @@
 
 import errno
 import fcntl
+import json
 import os
 from dataclasses import replace
 from datetime import timedelta
@@ -10,13 +11,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from kcore.contracts.localvolumes import LOCALVOLUMES, STORE
+from kcore.meta.gvk import NODES
 from kctl.backup import file, rounds, save
+from kctl.errors import Refused
 from kctl.local.backups import journal, options
 from kctl.local.backups.journal import Journal
 from kctl.local.backups.schedule import CATCH_UP_S, RETRY_S, Scheduler
 from kctl.local.layout import ClusterError
+from knode.localvolumes.handlers import FRAME, RESULT
 
 YEAR = timedelta(days=365)
+SAVE_VOLUMES = save._save_volumes
 
 
 @pytest.fixture
@@ -76,6 +82,42 @@ def test_incomplete_backups_are_reported_and_displace_no_complete_one(layout, en
         f'The last complete backup is 72.0 hours old: {complete[1]}. '
         'The last scheduled backup failed: Volume v is not in the backup.'
     )
+
+
+class OldNode:
+    """The API of a cluster with one volume, whose agent is of 0.2.1 and so pauses no pod."""
+
+    torn = False
+
+    def get(self, path):
+        spec = {'store': 's', 'nodeName': 'n', 'size': 1}
+        items = {
+            LOCALVOLUMES.path(): [{'metadata': {'name': 'v'}, 'spec': spec}],
+            NODES.path(): [{'metadata': {'name': 'n', 'labels': {STORE: 's'}}}],
+        }
+        return {'items': items.get(path, [])}
+
+    def stream(self, url, *_, **__):
+        if not url.endswith('/volumes/v/export'):
+            raise Refused({'code': 404})
+        result = json.dumps({'torn': self.torn}).encode()
+        yield FRAME.pack(RESULT, len(result)) + result
+
+    def close(self):
+        pass
+
+
+def test_torn_backups_are_reported_and_displace_no_whole_one(layout, env, monkeypatch):
+    node = OldNode()
+    monkeypatch.setattr(save, '_save_volumes', SAVE_VOLUMES)
+    monkeypatch.setattr(save, 'load', lambda *_: None)
+    monkeypatch.setattr(save, 'Http', lambda *_: node)
+    whole = back_up(layout, env)
+    node.torn = True
+    torn = [back_up(layout, env) for _ in range(3)]
+    assert listed(layout.backup_dir) == {whole, *torn[1:]}
+    summary = Journal.load(layout, env).summary(env.clock.now)
+    assert f'72.0 hours old: {whole}. The last scheduled backup failed: Volume v changed while it was read' in summary
 
 
 @pytest.mark.parametrize('unnamed', [os.O_TMPFILE, None], ids=['with unnamed files', 'as on NFS'])

@@ -1,0 +1,86 @@
+"""A node sends the volumes of a store from one moment, and says so if it could not."""
+
+import asyncio
+import io
+import os
+import signal
+import subprocess
+
+import pytest
+
+from kcore.env import Env
+from knode.localvolumes import archive
+from knode.localvolumes.export import Export
+from knode.localvolumes.store import Store, converse
+from tests.support.pods import pod_directory
+from tests.support.waiting import until_sync
+
+
+class Unpacker:
+    """Receives an export into a directory."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.outcomes = {}
+
+    async def stream(self, name, call):
+        received = io.BytesIO()
+
+        async def receive(data):
+            received.write(data)
+
+        result = await converse(call, nothing(), receive=receive)
+        if 'error' not in result:
+            archive.unpack(io.BytesIO(received.getvalue()), str(self.folder / name))
+        return result
+
+    async def finish(self, name, outcome):
+        self.outcomes[name] = outcome
+
+
+async def nothing():
+    for data in ():
+        yield data
+
+
+@pytest.fixture
+def store(tmp_path):
+    """A store whose second agent has a pod that appends to the volumes `a` and `b` in turn."""
+    store = Store(tmp_path / 'store')
+    for name in 'ab':
+        os.makedirs(store.data(name))
+    for name in ('node-1', 'node-2'):
+        (tmp_path / name).mkdir()
+        store.add_agent(name, tmp_path / name)
+    script = '(while echo >>a/data/n; do echo >>b/data/n; done) & wait'
+    with subprocess.Popen(['sh', '-c', script], cwd=store.root, start_new_session=True) as shim:
+        pod_directory(tmp_path / 'node-2', shim.pid, store.data('a'), store.data('b'))
+        until_sync((store.root / 'b/data/n').exists)
+        yield store
+        os.killpg(shim.pid, signal.SIGKILL)
+
+
+async def test_busy_volumes_are_from_one_moment_and_their_pod_goes_on(store, tmp_path):
+    await Export(store, got := Unpacker(tmp_path), Env.real(), pause_max_s=100).run(['a', 'gone', 'b'])
+    assert 'No such file' in got.outcomes.pop('gone')['error']
+    assert got.outcomes == {'a': {'torn': False}, 'b': {'torn': False}}
+    first, second = ((tmp_path / name / 'n').stat().st_size for name in 'ab')
+    assert first - second in (0, 1)
+    until_sync(lambda: (store.root / 'b/data/n').stat().st_size > first)
+    assert not list(store.root.glob('.scratch/*'))
+
+
+async def test_the_pods_go_on_at_the_limit_and_the_volume_is_reported_as_torn(store, tmp_path):
+    class Slow(Unpacker):
+        async def stream(self, name, call):
+            size = (store.root / 'a/data/n').stat().st_size
+            await asyncio.to_thread(until_sync, lambda: (store.root / 'a/data/n').stat().st_size > size + 1)
+            return await super().stream(name, call)
+
+    class Full(Export):
+        async def _copy(self, before, scratch):
+            return {}
+
+    await Full(store, got := Slow(tmp_path), Env.real(), pause_max_s=0.001).run(['a'])
+    assert got.outcomes['a']['torn']
+    assert 'went on after 0.001 s' in got.outcomes['a']['why']
