@@ -6,13 +6,15 @@ either, the script `kstore` takes etcd's, and `python -m kstore` its own.
 
 from __future__ import annotations
 
+import contextlib
 import sys
 
 from kcore import imports, output
 from kcore.terminal import Terminal
 
 with imports.quickly():
-    from kcore import process
+    from kcore import gitignore, process
+    from kcore.env import Env
     from kstore.config import StoreConfig
 
 
@@ -29,7 +31,10 @@ def main(argv: list[str], *, like_etcd: bool = False) -> int:
     with imports.quickly():
         from kstore.server import run  # noqa: PLC0415
 
-    return process.main('kstore', run, StoreConfig.load(argv, prog='kstore'))
+    config = StoreConfig.load(argv, prog='kstore')
+    with contextlib.suppress(OSError):  # the member reports a directory that it cannot use
+        gitignore.make_directory(Env.real().disk, config.data_dir)
+    return process.main('kstore', run, config)
 
 
 def _takes_etcd_flags(argv: list[str], default: bool) -> bool:

@@ -80,5 +80,10 @@ def _copy(name: str, folder_fd: int, target: Path) -> None:
     with contextlib.suppress(FileNotFoundError):  # rotated meanwhile
         if stat.S_ISREG(os.stat(name, dir_fd=folder_fd, follow_symlinks=False).st_mode):
             flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
-            with os.fdopen(os.open(name, flags, dir_fd=folder_fd), 'rb') as source, target.open('wb') as copy:
-                shutil.copyfileobj(source, copy)
+            draft = target.with_name('.kubeling-draft')  # the target may be of an earlier export
+            try:
+                with os.fdopen(os.open(name, flags, dir_fd=folder_fd), 'rb') as source, draft.open('wb') as copy:
+                    shutil.copyfileobj(source, copy)
+                draft.replace(target)
+            finally:
+                draft.unlink(missing_ok=True)

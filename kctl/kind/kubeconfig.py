@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import sys
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kctl.files import git_warning
 from kctl.kind import clusters
 from kctl.local import merging
 from kctl.local.layout import ClusterError, Layout
@@ -22,9 +24,8 @@ def context(data: Path) -> str:
 
 def document(layout: Layout, env: Env) -> Obj:
     """The cluster's kubeconfig, with the credentials inline. Raises ClusterError."""
-    own, name = merging.read(layout.kubeconfig, env), context(layout.data)
-    if not (own.get('clusters') and own.get('users')):
-        raise ClusterError(f'{layout.kubeconfig} is missing or damaged; a start of the cluster writes it again.')
+    own = merging.of_cluster(layout, env)
+    name = context(layout.data)
     mark = {'name': MARK, 'extension': {'data': str(layout.data)}}
     return {
         'apiVersion': 'v1',
@@ -69,6 +70,8 @@ def merge(path: Path, layout: Layout, env: Env) -> None:
         for section in SECTIONS:
             found[section] = merging.without(found.get(section), own[section]) + own[section]
         found['current-context'] = name
+    for warning in git_warning(path, "an administrator's key"):
+        print(warning, file=sys.stderr)
 
 
 def remove(given: str, data: Path, env: Env) -> None:

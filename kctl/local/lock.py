@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 from kcore.env import Env
 from kctl.local.layout import Layout
-from kctl.local.removal import note_earlier
+from kctl.local.removal import keep_out_of_git, note_earlier
 
 
 @contextlib.contextmanager
@@ -31,6 +31,7 @@ def exclusive(
                 raise
             say(f'another command works on {layout.data}; waiting for it')
             fcntl.flock(fd, fcntl.LOCK_EX)
+        keep_out_of_git(layout.data, env)
         yield fd
     finally:
         os.close(fd)

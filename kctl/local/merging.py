@@ -10,13 +10,13 @@ import contextlib
 import fcntl
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS
 from kcore import goyaml
 from kcore.env import Env
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path
 from kctl.local.credentials import ALIAS
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.plan import ADMIN
@@ -49,22 +49,46 @@ def merge(layout: Layout, env: Env) -> str:
 
 def remove(layout: Layout, env: Env) -> None:
     """Take the cluster out of the user's kubeconfigs that have it. Raises ClusterError."""
-    for path in _own_files() if env.disk.exists(layout.kubeconfig) else ():
+    for path in _own_files():
         try:
             merged = _authority(read(path, env), layout) == layout.pki / CA_FILE
         except ClusterError:  # an unusable file is no reason to keep the cluster
             continue
         if merged:
             with changing(path, env) as document:
-                for section, own in entries(layout, env).items():
-                    document[section] = without(document.get(section), own)
-                if document.get('current-context') == layout.context:
-                    document['current-context'] = ''
+                _take_out(document, layout)
+
+
+def _take_out(document: Obj, layout: Layout) -> None:
+    """Remove the entries that lead to the cluster's files. Its own kubeconfig is not needed, since it may be lost."""
+
+    def named(section: str, field: str, values: Collection[object]) -> list[Obj]:
+        ours = (entry for entry in document.get(section) or () if str(entry.get('name')).startswith(layout.context))
+        return [entry for entry in ours if get_path(entry, field) in values]
+
+    clusters = named('clusters', 'cluster.certificate-authority', [str(layout.pki / CA_FILE)])
+    contexts = named('contexts', 'context.cluster', [entry['name'] for entry in clusters])
+    key = f'{layout.pki / ADMIN.name}.key'
+    users = [entry for entry in document.get('users') or () if get_path(entry, 'user.client-key') == key]
+    for section, own in (('clusters', clusters), ('contexts', contexts), ('users', users)):
+        document[section] = [entry for entry in document.get(section) or () if entry not in own]
+    if document.get('current-context') in [entry['name'] for entry in contexts]:
+        document['current-context'] = ''
+
+
+def of_cluster(layout: Layout, env: Env) -> Obj:
+    """The cluster's own kubeconfig. Raises ClusterError if it lacks a part."""
+    document = read(layout.kubeconfig, env)
+    for section in SECTIONS:
+        found = document.get(section)
+        if not found or not all('name' in entry and isinstance(entry.get(section[:-1]), dict) for entry in found):
+            raise ClusterError(f'{layout.kubeconfig} is missing or damaged; a start of the cluster writes it again.')
+    return document
 
 
 def entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
     """The cluster's entries by section, without the short names that all clusters share."""
-    document = read(layout.kubeconfig, env)
+    document = of_cluster(layout, env)
     for entry in document['clusters']:
         entry['cluster'].pop('certificate-authority-data', None)
         entry['cluster']['certificate-authority'] = str(layout.pki / CA_FILE)

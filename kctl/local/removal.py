@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from kcore.env import Env
+from kcore import gitignore
+from kcore.env import Env, is_full
 from kctl.local.layout import CONFIG_FILE, ClusterError
 
 LAYOUT_FILE = 'cluster.json'
@@ -23,11 +24,40 @@ LEFTOVERS = ('store-[0-9]*/lock', 'api-[0-9]*/history', 'node-[0-9]*/pods', 'log
 """The files that components write again if their directory is deleted while they run."""
 
 
+REMAINS = ('persistent-volumes/pvc-*/data', 'persistent-volumes/snap*/data', 'node-[0-9]*/pods', 'images/layers-*/*/fs')
+"""What `rm -r` and `git clean` may have to leave, because files in it belong to the users of containers."""
+SECRET_PATTERNS = (
+    *('/.gitignore', '/.lock', '/.not-kubeling', '/cluster.json', '/roster.json', '/backups.json', '/kubeconfig'),
+    *('/pki/', '/pki.[0-9]*/', '/persistent-volumes/', '/api-[0-9]*/', '/node-[0-9]*/', '/store-[0-9]*/'),
+    *('/run/', '/logs/', '/images/registry/', '/images/layers-*/', '/images/blobs/', '/images/drafts/'),
+)
+"""The cluster's files for Git, in a directory that has other files too."""
+
+
+def has_remains(data: Path) -> bool:
+    """Whether a directory has what is left of a cluster that somebody has tried to remove by hand."""
+    return any(any(data.glob(sign)) for sign in REMAINS)
+
+
+def keep_out_of_git(data: Path, env: Env) -> None:
+    """Give a data directory a `.gitignore`, unless it has one. Files that are not the cluster's stay visible."""
+    names = env.disk.listdir(data)
+    if gitignore.FILE in names:
+        return
+    is_shared = EARLIER_FILE in names or not all(name in COMMON or OWN.fullmatch(name) for name in names)
+    try:
+        gitignore.write(env.disk, data, SECRET_PATTERNS if is_shared else ('*',))
+    except OSError as e:
+        if not is_full(e):  # a cluster on a full disk must still stop and start
+            raise
+
+
 def note_earlier(data: Path, env: Env) -> None:
     """Record the files that already have a cluster's names. Call it before the first command writes to a directory."""
     names = env.disk.listdir(data)
     earlier = sorted(name for name in names if (name in COMMON or OWN.fullmatch(name)) and not _is_empty(data / name))
-    if earlier and not {'.lock', LAYOUT_FILE} & set(names) and not any(any(data.glob(sign)) for sign in LEFTOVERS):
+    signs = (*LEFTOVERS, *REMAINS)
+    if earlier and not {'.lock', LAYOUT_FILE} & set(names) and not any(any(data.glob(sign)) for sign in signs):
         env.disk.replace(data / EARLIER_FILE, '\n'.join(earlier).encode())
 
 
@@ -35,7 +65,9 @@ def _is_empty(path: Path) -> bool:
     return path.is_dir() and not path.is_symlink() and not any(path.iterdir())
 
 
-def _is_own(path: Path) -> bool:
+def _is_own(path: Path, env: Env) -> bool:
+    if path.name == gitignore.FILE:
+        return gitignore.is_ours(env.disk, path.parent)
     if path.name == CONFIG_FILE:
         return path.is_symlink()
     if not (match := OWN.fullmatch(path.name)):
@@ -55,11 +87,14 @@ def remove(data: Path, env: Env, backups: tuple[str, ...] = ()) -> list[str]:
     names = {path.name for path in data.iterdir()}
     earlier = env.disk.read(data / EARLIER_FILE).decode().split('\n') if EARLIER_FILE in names else []
     held = {path.relative_to(data).parts[:1] for one in backups if (path := Path(one).resolve()).is_relative_to(data)}
-    kept = {n for n in names if n in earlier or (n,) in held or not (n in COMMON or _is_own(data / n))}
+    kept = {n for n in names if n in earlier or (n,) in held or not (n in COMMON or _is_own(data / n, env))}
     if kept - {CONFIG_FILE}:
         kept |= names & COMMON
     # The layout goes last, so that the command can be repeated after a failure.
-    paths = [data / name for name in sorted(names - kept, key=lambda n: (n == EARLIER_FILE, n == LAYOUT_FILE))]
+    paths = [
+        data / name
+        for name in sorted(names - kept, key=lambda n: (n == EARLIER_FILE, n == LAYOUT_FILE, n == gitignore.FILE))
+    ]
     try:
         for path in paths:
             if path.is_dir() and not path.is_symlink():

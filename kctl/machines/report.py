@@ -18,6 +18,7 @@ from kctl.local.layout import MachineLayout, join
 from kctl.machines import overview, split
 from kctl.machines.members import closed
 from kctl.machines.probe import Contact, probe
+from kctl.machines.upgrade import unit_warnings
 from kctl.machines.versions import Release
 from kctl.printers import aligned
 
@@ -128,7 +129,7 @@ async def show(layout: MachineLayout, env: Env, *, json: bool = False) -> bool:
         asyncio.gather(*(probe(address, env) for address in ports.values())), _closed_agents(found, env)
     )
     report, journal = Report(found, dict(zip(ports, contacts, strict=True)), env), Journal.load(layout, env)
-    warnings, now = [*report.warnings(), *shut], env.clock.wall()
+    warnings, now = [*report.warnings(), *shut, *unit_warnings(found, layout, env)], env.clock.wall()
     if json:
         age = round((now - parse_time(journal.succeeded)).total_seconds()) if journal.succeeded else None
         whole = {

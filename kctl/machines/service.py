@@ -8,7 +8,7 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from kcore.env import Env
@@ -180,12 +180,29 @@ def _not_executable() -> str:
 
 def repoint(layout: MachineLayout, env: Env) -> None:
     """Let this machine's unit start this installation. Raises ClusterError, OSError."""
+    for user, after in _repointed(layout, env):
+        env.disk.replace(_file(user=user), after.encode(), 0o644)
+        if env.disk.exists(BOOTED):
+            _systemctl('daemon-reload', user=user)
+
+
+def warnings(layout: MachineLayout, env: Env) -> list[str]:
+    """A sentence for each unit of this machine that starts another installation."""
+    return [
+        f'{_file(user=user)} starts another installation than {sys.prefix}, which may not read the data. '
+        f'Repeat `kctl {layout.command} install{" --user" if user else ""}`.'
+        for user, _ in _repointed(layout, env)
+    ]
+
+
+def _repointed(layout: MachineLayout, env: Env) -> Iterator[tuple[bool, str]]:
+    """For each unit of this machine that starts another installation: whether it is a user's, and its right text."""
     start = _exec_start(layout)
+    own_folder = _quoted(os.path.dirname(sys.executable)).removesuffix('"')
     ours = re.compile(rf'^ExecStart=.*{re.escape(start[start.rindex("--data-dir=") :])}$', re.MULTILINE)
     for user in (False, True):
         file = _file(user=user)
         before = env.disk.read(file).decode() if env.disk.exists(file) else ''
-        if (after := ours.sub(lambda _: start, before)) != before:
-            env.disk.replace(file, after.encode(), 0o644)
-            if env.disk.exists(BOOTED):
-                _systemctl('daemon-reload', user=user)
+        found = ours.search(before)
+        if found and not found[0].startswith(f'ExecStart={own_folder}/'):
+            yield user, ours.sub(lambda _: start, before)

@@ -43,6 +43,8 @@ async def check(layout: MachineLayout, env: Env) -> None:
         for verdict in ['done' if r.version == __version__ else hindrance(found, r) or 'possible now']
     ]
     say(aligned([('MACHINE', 'ROLE', 'VERSION', f'CHANGE TO {__version__}'), *rows]))
+    for warning in unit_warnings(found, layout, env):
+        say(f'! {warning}')
     if why := hindrance(found, Release(layout.machine, __version__, layout.is_server)):
         raise ClusterError(f'{layout.machine} cannot change to {__version__} now: {why}.')
     if all(r.version != __version__ for r in found.releases()):
@@ -78,6 +80,12 @@ def _answering(found: overview.Overview) -> list[str]:
     return [found.roster.url(found.roster.servers[name]) for name in sorted(found.apis)]
 
 
+def unit_warnings(found: overview.Overview, layout: MachineLayout, env: Env) -> list[str]:
+    """Warn if this machine runs this release, and systemd would start another installation."""
+    is_upgraded = any(one.machine == layout.machine and one.version == __version__ for one in found.releases())
+    return service.warnings(layout, env) if is_upgraded else []
+
+
 def hindrance(found: overview.Overview, machine: Release) -> str:
     if why := obstacle(machine._replace(version=__version__), (r for r in found.releases() if r.version)):
         return why
@@ -98,6 +106,11 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
             raise ClusterError('this machine does not run; start it with the new release.')
         if not force:
             asyncio.run(check(layout, env))
+        # The unit comes first: the supervisor converts the data even if this command is killed.
+        try:
+            service.repoint(layout, env)
+        except PermissionError:
+            say('! The systemd unit starts the previous release until root repeats the `install` command.')
         request = {'command': service.command(layout), 'environment': {'PYTHONPATH': os.environ.get('PYTHONPATH', '')}}
         env.disk.replace(progress_file(layout), clusters.SUPERVISOR.encode())
         env.disk.replace(request_file(layout), orjson.dumps(request))
@@ -113,10 +126,6 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
                     'The previous release may not read the data any more; see `kctl help upgrade#the-way-back`.'
                 )
     say(f'✓ {layout.machine} runs {__version__}')
-    try:
-        service.repoint(layout, env)
-    except PermissionError:
-        say('! The systemd unit starts the previous release until root repeats the `install` command.')
 
 
 def _step(layout: MachineLayout, env: Env) -> str:

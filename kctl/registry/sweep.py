@@ -49,7 +49,7 @@ def _sweep_repository(storage: Storage, name: str) -> None:
     tagged = {digest for tag, digest in tags.items() if not _TILTS_TAG.fullmatch(tag)}
     untagged = sorted((d for d in found.keys() - tagged if found[d].kind == 'tagged'), key=ages.__getitem__)
     others = (digest for digest, stored in found.items() if stored.kind == 'named' or ages[digest] < GRACE_S)
-    kept = _with_parts((*tagged, *untagged[:UNTAGGED_MAX], *others), found)
+    kept = with_parts((*tagged, *untagged[:UNTAGGED_MAX], *others), found)
     needed = {files.tag(name, tag) for tag, digest in tags.items() if digest in kept}
     needed |= {files.entry(name, digest) for digest in kept}
     needed |= {files.link(name, blob.digest) for digest in kept for blob in found[digest].document.blobs}
@@ -62,7 +62,7 @@ def _sweep_repository(storage: Storage, name: str) -> None:
             folder.rmdir()
 
 
-def _with_parts(digests: Iterable[str], found: Mapping[str, Stored]) -> set[str]:
+def with_parts(digests: Iterable[str], found: Mapping[str, Stored]) -> set[str]:
     """These manifests with their children and their referrers, at any depth."""
     parts = defaultdict[str, list[str]](list)
     for digest, stored in found.items():

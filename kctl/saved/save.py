@@ -27,22 +27,25 @@ from kcore.meta.objects import Obj, key_of, name_of
 from kcore.statefile import read_state
 from kctl.backup.file import new_file
 from kctl.backup.volumes import has_data
+from kctl.files import git_warning
 from kctl.local import clusters, external_store, intact, lock, places
 from kctl.local.components import everyone
 from kctl.local.layout import CONFIG_FILE, ClusterError, Layout
 from kctl.local.plan import SECRET_KEYS
-from kctl.saved import file, objects, parts, pause, trees
-from kctl.saved.credentials import Earlier, Keys
+from kctl.saved import file, hosted, objects, parts, pause, trees
 from kctl.saved.file import SavedFile
 from kctl.saved.files import names_of_nodes
 from kctl.saved.index import Ranges, Settings
+from kctl.saved.leaks import Found, Search
 from kctl.saved.start import contents, machine_options, served_by
 from kctl.saved.trees import Changed, Job
 from kctl.store import builtin
+from knode.images.layers.removal import remove_tree
 from knode.images.layers.store import METADATA, RECORDS, LayerStore
 from knode.images.registry.records import Records
 from knode.localvolumes import ownership
 from knode.localvolumes.store import Store
+from knode.localvolumes.trees import copy
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 from knode.node.machine import architecture
@@ -81,7 +84,7 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
                 if attempt == ATTEMPTS:
                     raise ClusterError(f'{e}, in {ATTEMPTS} attempts. Try it while the cluster is down.') from e
     holds = f'{path} ({max(path.stat().st_size / 1e6, 0.1):.1f} MB) holds {contents(written[0])}.'
-    return [f'{holds} Its Secrets are not encrypted.', *saving.notes]
+    return [f'{holds} Its Secrets are not encrypted.', *saving.notes, *git_warning(path, 'Secrets')]
 
 
 def _require_replaceable(path: Path) -> None:
@@ -142,13 +145,13 @@ class _Saving:
         return self.env.disk.read(self.layout.pki / 'ca.crt').decode()
 
     async def _read_store(self) -> tuple[int, Choice, list[tuple[str, bytes]]]:
-        """All objects at one revision. The members of a stopped cluster run in this process, on ports that are free."""
+        """All objects at one revision. A stopped cluster's members run in this process, on ports that are free."""
         layout, env = self.layout, self.env
         running = bool(clusters.of(layout, env))
-        if layout.stores and not running:
-            intact.require_majority(layout, env)
-            layout = places.choose(replace(layout, nodes=0, apis=0, managers=0, registry=False), env, movable=True)
         async with contextlib.AsyncExitStack() as stack:
+            if layout.stores and not running:
+                intact.require_majority(layout, env)
+                layout = self._copy_of_store(stack.enter_context(self._scratch()))
             driver: Storage = await (
                 stack.enter_async_context(external_store.connected(layout.storage, env))
                 if layout.storage
@@ -163,19 +166,37 @@ class _Saving:
         choice = next((record.decode(item.value) for item in items if item.key == record.KEY), INHERITED)
         return revision, choice, [(item.key, item.value) for item in items]
 
+    def _copy_of_store(self, folder: Path) -> Layout:
+        """Copy what the members need. Their start converts files, which an earlier release then cannot read."""
+        layout = self.layout
+        members = [layout.store_data(n) for n in range(1, layout.stores + 1)]
+        markers = layout.data.glob('run/member-*')
+        self.env.disk.mkdir(folder / 'run')
+        for path in (layout.data / 'cluster.json', layout.pki, *members, *markers):
+            if path.exists():
+                copy(os.path.realpath(path), str(folder / path.relative_to(layout.data)))
+        alone = replace(layout, data=folder, nodes=0, apis=0, managers=0, registry=False)
+        return places.choose(alone, self.env, movable=True)
+
     def _kept(self, stored: list[tuple[str, bytes]]) -> Iterator[tuple[str, bytes]]:
-        earlier, keys = Earlier(self._authority()), Keys(self.layout, self.env)
+        search = Search(self.layout, self.env)
         for key, value in stored:
             if objects.scrub(key, obj := orjson.loads(value)):
-                plural, what = objects.plural_of(key), f'{obj.get("kind")} {key_of(obj)}'
-                if name := keys.within(plural, obj):
-                    raise ClusterError(f'{what} has the key of {name}, which must not get into the file; delete it.')
-                if earlier.opens(plural, obj):
-                    self.notes.append(
-                        f'{what} has a client certificate. It opens this cluster, and none of the copies.'
-                    )
+                plural = objects.plural_of(key)
+                self._check(f'{obj.get("kind")} {key_of(obj)}', search.within(obj))
                 self._look_at(plural, obj)
                 yield key, objects.encode(obj)
+
+    def _check(self, what: str, found: Found) -> None:
+        if found.key:
+            raise ClusterError(
+                f'{what} has the key of {found.key}, which must not get into the file; delete it. '
+                'The key may be in an annotation of `kubectl apply`, or in the record of a Helm release.'
+            )
+        if found.opens:
+            self.notes.append(f'{what} has a client certificate. It opens {found.opens}, and none of the copies.')
+        if found.is_partial:
+            self.notes.append(f'{what} has more encoded data than were searched for keys of the cluster.')
 
     def _look_at(self, plural: str, obj: Obj) -> None:
         if plural == f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}' and has_data(obj):
@@ -216,9 +237,28 @@ class _Saving:
             chains = [*dict.fromkeys(chain for image in images.values() for chain in image['chain'])]
             jobs = [Job('a layer', 'layer', path, self._checksum(path)) for path in map(layers.path, chains)]
             packed = dict(zip(chains, trees.pack(self.fd, jobs, ids), strict=True))
-        hosted = [Job('the registry', 'plain', root / FOLDER)] * self.env.disk.exists(root / FOLDER)
-        registry = trees.pack(self.fd, hosted, ids)
-        return {'images': [*images.values()], 'layers': packed, 'registry': registry[0] if registry else None}
+        return {'images': [*images.values()], 'layers': packed, 'registry': self._write_registry(root / FOLDER, ids)}
+
+    def _write_registry(self, root: Path, ids: Ids | None) -> parts.Part | None:
+        if not self.env.disk.exists(root):
+            return None
+        with self._scratch() as folder:
+            try:
+                hosted.gather(root, folder / FOLDER, self.env)
+            except FileNotFoundError as e:
+                raise Changed('the registry changed while it was read') from e
+            return trees.pack(self.fd, [Job('the registry', 'plain', folder / FOLDER)], ids)[0]
+
+    @contextlib.contextmanager
+    def _scratch(self) -> Iterator[Path]:
+        """An empty directory. What a killed save has left there is removed first."""
+        folder = self.layout.data / 'run' / 'saving'
+        remove_tree(folder)
+        self.env.disk.mkdir(folder)
+        try:
+            yield folder
+        finally:
+            remove_tree(folder)
 
     def _checksum(self, layer: Path) -> int | None:
         return read_state(self.env.disk, layer.with_name(METADATA)).get('checksum')

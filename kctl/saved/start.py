@@ -16,7 +16,7 @@ from typing import Any
 
 from kclient.api import Client
 from kclient.kubeconfig import load
-from kcore import imports
+from kcore import gitignore, imports
 from kcore.env import Env
 from kcore.features.choice import Wish
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, Resource
@@ -233,8 +233,10 @@ def _undone(layout: Layout, env: Env, *, keep_directory: bool) -> Iterator[None]
             remove_tree(path) if path.is_dir() else path.unlink()
         with contextlib.suppress(OSError):  # it has other files
             run.rmdir()
-            if env.disk.listdir(data) == ['.lock']:
-                (data / '.lock').unlink()
+            own = [gitignore.FILE, '.lock'] if gitignore.is_ours(env.disk, data) else ['.lock']
+            if env.disk.listdir(data) == own:
+                for name in own:
+                    (data / name).unlink()
                 if not keep_directory:
                     data.rmdir()
         raise

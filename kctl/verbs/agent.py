@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from kcore import imports
+from kcore import gitignore, imports
 from kcore.env import Env
 from kctl.api.jointokens import ROSTER_ENTRY
 from kctl.errors import CliError
@@ -127,6 +127,7 @@ def _run_node(
     network.check(own := network.chosen(own, pod_network, pod_range, service_range))
     name = name or socket.gethostname().lower().partition('.')[0]
     where = listen if ':' in listen else f'{listen or own_address(urls[0], name)}:{KUBELET_PORT}'
+    gitignore.make_directory(env.disk, data_dir)
     credentials = Credentials(env, data_dir.absolute(), name, where.rpartition(':')[0].strip('[]'))
     if found is not None:
         asyncio.run(credentials.request(found))

@@ -255,6 +255,7 @@ def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> 
 def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
     """Print the cluster's kubeconfig, or merge it into your own."""
     with imports.quickly():
+        from kctl.files import git_warning  # noqa: PLC0415
         from kctl.local import merging  # noqa: PLC0415
 
     env = Env.real()
@@ -267,6 +268,8 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
         print(merging.merge(layout, env))
     else:
         print(env.disk.read(layout.kubeconfig).decode(), end='')
+    for warning in () if merge else git_warning(Path('/proc/self/fd/1'), "an administrator's key"):
+        click.echo(warning, err=True)
 
 
 @command.command()

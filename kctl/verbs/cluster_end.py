@@ -80,10 +80,11 @@ def delete(data_dir: Path, *, yes: bool) -> None:
     env = Env.real()
     layout = Layout.load_or_default(data_dir.resolve(), env)
     names = set(env.disk.listdir(layout.data))
-    if 'cluster.json' not in names or not names & {'.lock', 'run'}:  # other programs have a cluster.json too
+    is_whole = 'cluster.json' in names and bool(names & {'.lock', 'run'})  # other programs have a cluster.json too
+    if not is_whole and ('cluster.json' in names or not removal.has_remains(layout.data)):
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')
     if not yes:
-        what = f'the cluster {layout.context}'
+        what = f'the cluster {layout.context}' if is_whole else 'the remains of a cluster'
         if isinstance(layout, MachineLayout):
             _say(f'Other machines keep counting {layout.machine} until `kctl machines remove {layout.machine}`.')
             what = f'the machine {layout.machine} of {layout.context}'

@@ -21,6 +21,7 @@ from kclient.api import Client
 from kclient.events import EventRecorder, EventType, Pace
 from kclient.informer import Informer
 from kclient.metrics import RequestMetrics
+from kcore import gitignore
 from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
 from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.env import Env
@@ -82,6 +83,7 @@ HAD_DEVICES = 'had-devices'
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled or replaced by a new agent."""
     os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
+    gitignore.make_directory(env.disk, config.data_dir)
     if 'registry' in config.image_sources and not config.cgroup_root:
         await delegation.take(env, config.data_dir.absolute())
     metrics = KubeletMetrics()

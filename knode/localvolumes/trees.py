@@ -89,7 +89,7 @@ def copy_content(entry: Entry, new: str) -> None:
         os.ftruncate(target, size)
 
 
-def copy(root: str, target: str, content: Callable[[Entry, str], None] = copy_content) -> None:
+def copy(root: str, target: str, content: Callable[[Entry, str], None] | None = None) -> None:
     """Copy a tree with owners, modes, times, extended attributes, hard links and holes, but no sockets or devices."""
     linked: dict[int, str] = {}
     for entry in walk(root):
@@ -99,7 +99,7 @@ def copy(root: str, target: str, content: Callable[[Entry, str], None] = copy_co
             if entry.stat.st_nlink > 1 and linked.setdefault(entry.stat.st_ino, new) != new:
                 os.link(linked[entry.stat.st_ino], new)
                 continue
-            content(entry, new)
+            (content or copy_content)(entry, new)
         elif stat.S_ISLNK(mode):
             os.symlink(os.readlink('', dir_fd=entry.fd), new)
         elif stat.S_ISFIFO(mode):

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import structlog
 from pydantic import ValidationError
 
-from kcore import process
+from kcore import gitignore, process
 from kcore.config import explain, split_address
 from kcore.env import Env
 from kcore.etcd import VERSION
@@ -105,7 +105,7 @@ async def _run(flags: EtcdFlags, env: Env, ready: process.Ready) -> None:
 async def _identify(flags: EtcdFlags, env: Env, tls: ClientTls) -> Identity:
     """Read the member's identity from its directory, or give an empty directory one."""
     directory, disk = flags.directory, env.disk
-    disk.mkdir(directory)
+    gitignore.make_directory(disk, directory)
     with datadir.hold(directory):
         me = identity.load(directory, disk)
         if me is None:

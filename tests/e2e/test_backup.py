@@ -16,7 +16,7 @@ import pytest
 from kctl.backup.file import contents
 from kctl.saved.file import SavedFile
 from scripts.lab.cluster import LabCluster
-from scripts.lab.machines import Lab
+from scripts.lab.machines import ROOT, Lab
 from tests.containers.conftest import ORDINARY
 from tests.registry.archives import docker_save
 from tests.registry.content import tar
@@ -193,6 +193,7 @@ END
 AUDIT = """select format('total %s, gaps %s, transfers %s.', (select sum(balance) from account), max(id) - count(*), \
 count(*)) from transfer
 """
+NOBODY = 65534
 RESTORES = int(os.environ.get('KUBELING_TEST_RESTORES', '2'))
 """How many scheduled backups of PostgreSQL are restored. A long run takes 20."""
 
@@ -208,10 +209,11 @@ def recovered(data):
             Path(folder, 'pg', name).unlink()
         Path(folder, 'pg/pg_wal').symlink_to(f'{folder}/wal')
         argv = [f'{POSTGRES}/bin/postgres', '--single', '-F', '-D', f'{folder}/pg', 'postgres']
-        done = subprocess.run(argv, input=AUDIT, user=999, cwd=folder, capture_output=True, text=True, check=False)
+        done = subprocess.run(argv, input=AUDIT, user=NOBODY, cwd=folder, capture_output=True, text=True, check=False)
     return done.stdout + done.stderr
 
 
+@pytest.mark.timeout(400 + 30 * RESTORES)
 @pytest.mark.needs('postgres', 'gosu', 'root')
 def test_a_postgresql_under_write_load_restores_from_each_scheduled_backup(new_cluster, tmp_path, schedule):
     (tmp_path / 'image.tar').write_bytes(tar(docker_save([IMAGE], postgres()[0], Env=['PATH=/usr/bin:/bin'])))
@@ -219,7 +221,8 @@ def test_a_postgresql_under_write_load_restores_from_each_scheduled_backup(new_c
     cluster.settings['KUBELING_BACKUP_PASSPHRASE'] = 'secret'
     cluster.up('--stores=1', *schedule)
     cluster.kctl('image', 'load', str(tmp_path / 'image.tar'))
-    cluster.kctl('create', '-f-', stdin=pod_with_two_claims(BUSY_POSTGRES, 999))
+    (tmp_path / 'image.tar').unlink()  # a library has a sample key, which the search for secrets would report
+    cluster.kctl('create', '-f-', stdin=pod_with_two_claims(BUSY_POSTGRES, NOBODY))
     until(lambda: cluster.kctl('logs', 'db', check=False).stdout, lambda log: 'under load' in log)
 
     def journal():
@@ -232,7 +235,7 @@ def test_a_postgresql_under_write_load_restores_from_each_scheduled_backup(new_c
         return entries['made'][-1]['path']
 
     until((cluster.data / 'backups.json').exists)
-    file = next_backup(next_backup(''))  # the first may have begun before the load
+    file = until(journal, lambda found: found['made'] and not found['running'])['made'][-1]['path']
     transfers = 0
     for _ in range(RESTORES):
         file = next_backup(file)
@@ -286,3 +289,34 @@ def test_a_save_or_a_backup_that_is_killed_at_any_step_leaves_pods_running_and_e
         assert (files / 'saved').read_bytes() == earlier
     assert sorted(os.listdir(files)) == ['backup', 'saved']
     assert cluster.get('pod/db')['status']['containerStatuses'][0]['restartCount'] == 0
+
+
+@pytest.mark.needs('lab')
+def test_an_upgrade_that_is_killed_at_any_step_leaves_pods_running_and_a_unit_that_can_start(tmp_path):
+    with Lab(tmp_path) as lab:
+        cluster = LabCluster(lab)
+        (server,) = cluster.form(1)
+        cluster.kctl(server, 'run', 'p', '--image=busybox', '--', 'sleep', '600')
+        cluster.kctl(server, 'wait', '--for=condition=Ready', 'pod/p', '--timeout=90s')
+        cluster.kctl(server, 'server', 'install', '--user')
+        unit = server.home / '.config/systemd/user/kubeling.service'
+        new = unit.read_text()
+        old = re.sub('ExecStart="[^"]*', 'ExecStart="/old/bin/python', new)
+        unit.write_text(old)
+        assert f'{unit} starts another installation' in cluster.kctl(server, 'machines')
+
+        is_requested = False
+        enter = ('nsenter', f'--target={server.pid}', '--net', '--mount', '--uts', '--pid', 'env', '-C', server.home)
+        variables = {'PATH': os.environ['PATH'], 'HOME': str(server.home), 'PYTHONPATH': str(ROOT)}
+        with stepping('kctl', env=variables, prefix=enter) as kctl:
+            for step in kctl.killed_at_each_step('upgrade', '--force'):
+                assert unit.read_text() in ([new] if is_requested else [old, new]), step
+                if is_requested:
+                    until(lambda: not (server.home / '.kubeling/run/upgrading').exists())
+                is_requested |= 'os.rename' in step and 'upgrade.json' in step
+                unit.write_text(old)
+        assert is_requested
+        assert unit.read_text() == new
+        (status,) = json.loads(cluster.kctl(server, 'get', 'pod/p', '-ojson'))['status']['containerStatuses']
+        assert status['ready'], status
+        assert status['restartCount'] == 0

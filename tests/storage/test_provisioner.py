@@ -268,7 +268,7 @@ def test_a_failing_copy_keeps_its_source_and_an_abandoned_one_is_removed(play, m
     async def _(site):
         await site.filled()
         with monkeypatch.context() as disk:
-            disk.setattr(trees, '_copy_content', full)
+            disk.setattr(trees, 'copy_content', full)
             assert 'No space left' in (await site.snapshot())['error']['message']
             await site.claim('clone', dataSource=FROM_CLAIM)
             assert await site.use('clone') is None

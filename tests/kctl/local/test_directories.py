@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import socket
+import subprocess
 from ipaddress import IPv4Network
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -149,6 +150,26 @@ def test_delete_keeps_foreign_files_whose_names_look_like_those_of_a_cluster(kct
     assert kctl('cluster delete -y').code == 0
     assert [name for name in (*before, *after) if not (data / name).exists()] == []
     assert not (data / 'node-1').exists()
+
+
+@pytest.mark.needs('git')
+@STARTS
+@pytest.mark.parametrize('others', [[], ['.kubeling/images/cat.png', '.kubeling/notes.txt']])
+def test_git_takes_no_file_of_a_cluster_and_every_other_one(kctl, tmp_path, start, others):
+    touch(tmp_path, *others)
+    assert kctl(start).flags
+    subprocess.run(['git', 'init', '-q'], check=True)
+    listed = subprocess.run(['git', 'ls-files', '-o', '--exclude-standard'], capture_output=True, text=True, check=True)
+    assert listed.stdout.split() == others
+
+
+@pytest.mark.parametrize('started_again', [False, True])
+def test_delete_removes_what_git_clean_could_not(kctl, data, started_again):
+    touch(data, 'persistent-volumes/pvc-1/data/private/file')
+    if started_again:
+        assert kctl('cluster up').flags
+    done = kctl('cluster delete -y')
+    assert not data.exists(), done.err
 
 
 def test_delete_removes_nothing_if_cluster_json_belongs_to_another_program(kctl, data):

@@ -91,3 +91,14 @@ def test_deleting_a_cluster_does_not_rewrite_a_file_without_it(own: Path, tmp_pa
     own.write_text(text)
     remove(made(tmp_path / 'one'), ENV)
     assert own.read_text() == text
+
+
+@pytest.mark.parametrize('text', ['', 'clusters: [{}]', '{'])
+def test_a_damaged_kubeconfig_of_the_cluster_is_not_merged_and_hinders_no_removal(own, tmp_path, text):
+    layout = made(tmp_path / 'one', apis=2)
+    merge(layout, ENV)
+    layout.kubeconfig.write_text(text)
+    with pytest.raises(ClusterError, match=str(layout.kubeconfig)):
+        merge(layout, ENV)
+    remove(layout, ENV)
+    assert yaml.safe_load(own.read_text()) == {**OWN, 'current-context': ''}

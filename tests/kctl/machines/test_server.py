@@ -121,7 +121,9 @@ def test_an_upgrade_points_the_unit_at_the_new_release(layout, env, tmp_path, mo
     monkeypatch.setattr('sys.executable', '/new/bin/python')
     service.repoint(replace(layout, data=tmp_path / 'other'), env)
     assert '/new/' not in unit.read_text()
+    assert f'{unit} starts another installation' in service.warnings(layout, env)[0]
     service.repoint(layout, env)
+    assert service.warnings(layout, env) == []
     assert unit.read_text() == service.unit(layout, user=True)
 
 

@@ -16,11 +16,9 @@ from kcore.features.choice import Choice
 from kctl.local.credentials import Leaf
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import Authority
-from kctl.local.plan import Plan
 from kctl.saved import file
 from kctl.saved.adaptation import Copy, Place
 from kctl.saved.consent import POOL, Inspector
-from kctl.saved.credentials import Earlier, Keys
 from kctl.saved.index import Ranges
 from tests.kctl.saved.craft import Craft
 
@@ -140,20 +138,6 @@ def test_the_new_authority_signs_serving_certificates_again_but_none_of_clients(
     assert 'hook.default.svc' in str(after.extensions.get_extension_for_class(x509.SubjectAlternativeName))
     assert data['both'] == secret['data']['both']
     assert base64.b64decode(only(objects, 'admissionregistration')['webhooks'][0]['clientConfig']['caBundle']) == new
-
-
-def test_keys_and_client_certificates_are_found_in_objects():
-    env = replace(Env.sim(0), clock=Env.real().clock)
-    Plan(LAYOUT, env).prepare()
-    keys, earlier = Keys(LAYOUT, env), Earlier(env.disk.read(LAYOUT.pki / 'ca.crt').decode())
-
-    def found(path: Path) -> tuple[str, bool]:
-        secret = {'data': {'x': base64.b64encode(env.disk.read(path)).decode()}}
-        return keys.within('secrets', secret), earlier.opens('secrets', secret)
-
-    for name in ('ca.key', 'sa.key', 'store-ca.key', 'encryption.keys'):
-        assert found(LAYOUT.pki / name) == (f'pki/{name}', False)
-    assert (found(LAYOUT.kubeconfig), found(LAYOUT.pki / 'ca.crt')) == (('', True), ('', False))
 
 
 def pod_spec(**fields):
