@@ -12,7 +12,9 @@ from kcore.config import Config
 from kctl.local.components import ENTRIES
 from kingress.config import IngressConfig
 
-NAMES = frozenset({'DOCKER_CONFIG', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'})
+NAMES = frozenset(
+    {'DOCKER_CONFIG', 'REGISTRY_AUTH_FILE', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'}
+)
 """The variables that components, Python, and pip for `venv:` images read."""
 
 

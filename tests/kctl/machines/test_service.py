@@ -25,7 +25,7 @@ SOURCES = (
     'kctl/backup',
 )
 DISMISSED = {
-    'set by the unit or by systemd': 'PATH HOME XDG_CONFIG_HOME SYSTEMD_EXEC_PID NOTIFY_SOCKET',
+    'set by the unit or by systemd': 'PATH HOME XDG_CONFIG_HOME XDG_RUNTIME_DIR SYSTEMD_EXEC_PID NOTIFY_SOCKET',
     'read inside pods': 'WEB_ROOT POD_IP ECHO_TEXT PORT HOSTNAME KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT',
     'read by commands, not by a running machine': 'KUBECONFIG',
     'would undo an upgrade': 'PYTHONPATH',
