@@ -43,11 +43,21 @@ SHUTDOWN_GRACE_S = 5.0
 """The grace period of a stopped machine's pods. With the agent's final reports it is less than the supervisor's."""
 
 
-def _sharing_flags(n: int) -> dict[str, str]:
-    """The flags of an API server that shares its port.
+def _urls_for_people(layout: Layout) -> list[str]:
+    """The servers of a person's kubeconfig. In terminals, the common address takes the place of the first."""
+    urls = layout.api_urls()
+    return [urls[-1], *urls[1:-1]] if layout.in_terminals else urls
 
-    Each has its own audit log, or they would rotate each other's away.
+
+def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
+    """The flags of an API server that shares a port with others.
+
+    With `--api-processes` each has its own audit log, or they would rotate each other's away.
     """
+    if layout.in_terminals:
+        return {'common-listen': join(layout.common_api)}
+    if not layout.shared_api_port:
+        return {}
     flags = {'permit-port-sharing': ''}
     if n > 1 and (audit_log := os.environ.get('KAPI_AUDIT_LOG_PATH')):
         flags['audit-log-path'] = f'{audit_log}-{n}'
@@ -263,8 +273,7 @@ class Plan:
 
     def members(self) -> dict[int, tuple[str, int]]:
         """The address of each member of the built-in store, by its Raft id."""
-        lay = self._layout
-        return {lay.member(n): lay.address('store', n) for n in range(1, lay.stores + 1)}
+        return {self._layout.member(n): self._layout.address('store', n) for n in range(1, self._layout.stores + 1)}
 
     def store_credentials(self) -> tuple[Path, Path, Path]:
         """The files of the store's authority, and of its clients' certificate and key."""
@@ -307,8 +316,7 @@ class Plan:
             **_advertise_flag(lay, n),
             **_private_flag(lay),
             **_programs_flag(lay),
-            **(_sharing_flags(n) if lay.shared_api_port else {}),
-            **({'common-listen': join(lay.common_api)} if lay.in_terminals else {}),
+            **_sharing_flags(lay, n),
         }
 
     def _manager_flags(self, n: int) -> dict[str, str]:
@@ -376,9 +384,7 @@ class Plan:
         return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
     def _admin_urls(self) -> list[str]:
-        """The servers of a person's kubeconfig. In terminals, the common address takes the place of the first."""
-        urls = self._layout.api_urls()
-        return [urls[-1], *urls[1:-1]] if self._layout.in_terminals else urls
+        return _urls_for_people(self._layout)
 
     def personal_kubeconfig(self, user: str) -> bytes:
         """An administrator's kubeconfig, with a new certificate that is not tied to any server."""
