@@ -11,11 +11,12 @@ import pytest
 from kctl.local.processes import survivors
 from kctl.main import cli
 from kctl.terminal import FINISH, ONLY_PRINT
+from scripts.lab.localcluster import OFFLINE
 from tests.support.terminals import Window
 from tests.support.waiting import WITHIN_S, until_sync
 
 pytestmark = pytest.mark.e2e
-KCTL = (sys.executable, '-m', 'kctl')
+KCTL = ('env', *(f'{name}={value}' for name, value in OFFLINE.items()), sys.executable, '-m', 'kctl')
 
 
 def config_maps(prefix, count, **meta):
