@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -13,6 +14,7 @@ from kcore.features.gates import DEFAULT, gates_of
 from kcore.sim import World
 from knode.node.errors import ShimError
 from knode.pods.model import View
+from knode.pods.paths import Paths
 from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.probes.checks import http_get
 from knode.pods.probes.manager import Prober
@@ -37,6 +39,7 @@ class Subject:
         self.asked: list[tuple[float, str]] = []
         self.answer = lambda argv: 0
         self.handle, self.address, self.uid = 'h', '127.0.0.1', 'u1'
+        self.paths = Paths(Path('/node/pods/u1'))
         self.driver = SimpleNamespace(exec=self._exec, capabilities=Capabilities(), probe_result=lambda *_: None)
 
     @property
