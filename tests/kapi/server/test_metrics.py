@@ -42,7 +42,8 @@ async def test_requests_have_upstreams_verbs_and_scopes(api: Any) -> None:
 
 
 async def test_rejections_open_watches_objects_and_certificates_are_counted(world: Any, api: Any) -> None:
-    world.server.in_flight.limits['mutating'] = 0
+    in_flight = world.server.in_flight
+    in_flight.counts['mutating'] = in_flight.limits['mutating']
     await api.post(MAPS, {})
     assert await series(api, 'apiserver_request_terminations_total', 'resource', 'code') == {('configmaps', '429'): 1}
     async with api.watch(f'{MAPS}?watch=1'):
