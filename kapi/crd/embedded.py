@@ -58,4 +58,4 @@ def _resource(gates: Gates, obj: Obj) -> Iterator[Invalid]:
         if why := definitions(gates).object_meta.inspect(obj['metadata']).type_error:
             yield invalid('metadata', obj['metadata'], why)
         else:
-            yield from validate_embedded(obj['metadata'])
+            yield from validate_embedded(obj['metadata'], gates)

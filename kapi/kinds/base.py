@@ -32,6 +32,8 @@ class BuiltinStrategy(Strategy):
     """Whether an update that changes `generateName` has it checked as a create does."""
     rechecks_name_until = ''
     """The rule that ends `rechecks_name`."""
+    checks_prefix_until = ''
+    """The rule from which only the name is checked, and `generateName` no longer."""
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         drop_gated(new, old, self.gates)
@@ -101,7 +103,9 @@ class BuiltinStrategy(Strategy):
 
     def check_name(self, obj: Field) -> None:
         check = type(self).name_check
-        if check is not names.path_segment:  # the registry checks that for every kind
+        if self.checks_prefix_until and self.gates.is_open(self.checks_prefix_until):
+            obj['metadata']['name'].optional(check)
+        elif check is not names.path_segment:  # the registry checks that for every kind
             check_names(obj['metadata'], check)
 
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 
 from kapi.kinds import formats
-from kapi.kinds.field import Field, Root, unique
+from kapi.kinds.field import IMMUTABLE, Field, Root, unique
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj
@@ -26,6 +26,16 @@ _INTEGER = re.compile('[-+]?[0-9]{1,18}')
 
 def service_name(gates: Gates) -> names.NameCheck:
     return names.dns_label if gates.is_open('RelaxedServiceNameValidation') else names.dns_1035_label
+
+
+def check_tagged_immutable(holder: Field, *keys: str) -> None:
+    """Refuse a change of fields that upstream tags `+k8s:immutable`. Its generated check does not show the value."""
+    if not holder.gates.is_open(MORE_DECLARATIVE):
+        holder.immutable(*keys)
+        return
+    for key in keys:
+        if holder[key].changed:
+            holder[key].wrong(f'null: {IMMUTABLE}')
 
 
 def check_reference(ref: Field) -> None:

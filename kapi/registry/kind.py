@@ -6,7 +6,7 @@ at run time, so that everything below the declaration is shared.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
@@ -110,6 +110,8 @@ class Kind:
     """Annotations that the metadata of a row lacks: upstream prints its internal type, which has fields for them."""
     row_order: Callable[[Obj], Any] | None = None
     """Sort key of the rows of a list; None: in the order of names."""
+    list_columns: Callable[[Kind, Sequence[Obj]], tuple[Col, ...]] | None = None
+    """Makes the columns for the objects of one list, where a cell depends on the other rows."""
     selectable: Mapping[str, str | TextOf] = field(default_factory=dict)
     """Field selector label → dotted path or function, beyond metadata.name and metadata.namespace."""
     selectable_gates: Mapping[str, str] = field(default_factory=dict)

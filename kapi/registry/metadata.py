@@ -17,6 +17,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
 from kapi.registry.strategy import Invalid
 from kapi.registry.wording import worded
+from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.managers import are_entries
@@ -190,7 +191,7 @@ def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     yield from _finalizers(kind, added)
 
 
-def validate_embedded(metadata: Obj) -> Iterator[Invalid]:
+def validate_embedded(metadata: Obj, gates: Gates) -> Iterator[Invalid]:
     """Validate the metadata of an object embedded in a custom resource, which needs no name."""
     for key, check in (
         ('generateName', names.path_segment),
@@ -201,7 +202,7 @@ def validate_embedded(metadata: Obj) -> Iterator[Invalid]:
             yield from complaints(f'metadata.{key}', metadata[key], check(metadata[key]))
     if (metadata.get('generation') or 0) < 0:
         yield invalid('metadata.generation', metadata['generation'], 'must be greater than or equal to 0')
-    yield from validate_common(metadata, {})
+    yield from validate_common(metadata, {}, indexed=gates.is_open(_INDEXED_OWNERS))
     for finalizer in metadata.get('finalizers') or ():
         yield from complaints('metadata.finalizers', finalizer, names.label_key(finalizer))
 

@@ -27,6 +27,8 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
         ('completionTime$', 'completionTime cannot be set before startTime', 'must be equal to or after `startTime`'),
         ('completionTime$', 'completionTime cannot be mutated', 'field is immutable'),
         ('TerminatedPods$', 'uncountedTerminatedPods needs to be', 'must be'),
+        (r'variables\[\d+]\.name$', 'name is not a valid CEL', 'must be a valid CEL'),
+        (r'^spec\.validations\[\d+]\.message$', ': message must', ': must'),
         ('type$', "type must be 'Exempt' if and only if name", "must be 'Exempt' if and only if `name`"),
     ),
     'errors speak of label keys and bytes': (
@@ -48,6 +50,10 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
         ('^roleRef$', 'cannot change roleRef', 'field is immutable'),
         (r'^rules\[\d+]\.verbs$', ': verbs must contain at least one value', ''),
         ('maxReplicas$', ': must be set and greater than 0', ''),
+        ('addresses$', ': must contain at least 1 address', ''),
+        ('validationActions$', ': at least one validation action is required', ''),
+        ('limited$', ': must not be empty when type is Limited', ''),
+        ('queuing$', ': must not be empty if limited.limitResponse.type is Limited', ''),
     ),
 }
 """By rule: a pattern for the error's field, a part of its message, and the text that replaces this part."""

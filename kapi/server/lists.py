@@ -129,6 +129,8 @@ def _protobuf_reply(ctx: Context, kind: Kind, messages: Sequence[bytes], meta: O
 
 
 async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[[T], Obj], meta: Obj) -> Reply:
+    if ctx.form.transform == 'Table' and kind.list_columns is not None:
+        kind = replace(kind, columns=kind.list_columns(kind, await _mapped(ctx, items, obj_of)))
     empty, show = _layout(ctx, kind, meta)
     if ctx.form.transform == 'Table' and (order := kind.row_order) is not None:
         items = await _sorted(ctx, items, lambda item: order(obj_of(item)))
@@ -141,12 +143,17 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
     return Reply(body.take() if body.is_done else Parts(None, body.chunks()), content_type=ctx.form.content_type)
 
 
-async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
-    """Sort items, letting other requests run in between, because computing a key may decode an object."""
-    keys: list[Any] = []
+async def _mapped(ctx: Context, items: Sequence[T], function: Callable[[T], Any]) -> list[Any]:
+    """Call a function on each item, letting other requests run in between, because it may decode an object."""
+    results: list[Any] = []
     for at in range(0, len(items), SLICE_ITEMS):
         await ctx.server.fairness.turns.pieces.turn()
-        keys += map(key, items[at : at + SLICE_ITEMS])
+        results += map(function, items[at : at + SLICE_ITEMS])
+    return results
+
+
+async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
+    keys = await _mapped(ctx, items, key)
     return [items[i] for i in sorted(range(len(items)), key=keys.__getitem__)]
 
 

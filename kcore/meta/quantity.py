@@ -37,6 +37,11 @@ def parse(q: Quantity) -> Decimal:
     return _parse(str(q))[0]
 
 
+def overflows(q: Quantity) -> bool:
+    """Whether `q` is larger than the 2⁶³-1 at which `parse` caps it. Raises QuantityError."""
+    return _exact(str(q))[0] > MAX_VALUE
+
+
 def format_of(q: Quantity) -> Format:
     """How `q` is written. Raises QuantityError."""
     return _parse(str(q))[1]

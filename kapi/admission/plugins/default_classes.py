@@ -5,10 +5,12 @@ Source: plugin/pkg/admission/storage/storageclass/setdefault, plugin/pkg/admissi
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import ClassVar
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.storage.cache import Cache
+from kcore.meta.objects import Obj, annotations_of
 
 
 class _DefaultClass(Plugin):
@@ -32,14 +34,16 @@ class _DefaultClass(Plugin):
         spec = a.obj.setdefault('spec', {})
         if spec.get(self.field) is not None or self.old_annotation in (a.obj['metadata'].get('annotations') or {}):
             return
-        marked = [
-            e.obj['metadata']
-            for e in self._cache.resource(self.classes).select(self.classes)
-            if any((e.obj['metadata'].get('annotations') or {}).get(m) == 'true' for m in self.marks)
-        ]
-        if marked:
-            newest = max(m.get('creationTimestamp', '') for m in marked)
-            spec[self.field] = min(m['name'] for m in marked if m.get('creationTimestamp', '') == newest)
+        default = self.default_among(entry.obj for entry in self._cache.resource(self.classes).select(self.classes))
+        if default:
+            spec[self.field] = default
+
+    @classmethod
+    def default_among(cls, classes: Iterable[Obj]) -> str:
+        """The name of the newest class that is marked as the default; empty if there is none."""
+        marked = [one['metadata'] for one in classes if 'true' in map(annotations_of(one).get, cls.marks)]
+        newest = max((m.get('creationTimestamp', '') for m in marked), default='')
+        return min((m['name'] for m in marked if m.get('creationTimestamp', '') == newest), default='')
 
 
 class DefaultStorageClass(_DefaultClass):

@@ -68,6 +68,8 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
     def check_status(self, status: Field) -> None:
         status.not_negative('currentReplicas', 'desiredReplicas')
+        for condition in status['conditions']:
+            condition.not_negative('observedGeneration')
 
 
 def _check_api_version(ref: Field, *, needs_group: bool) -> None:

@@ -21,6 +21,7 @@ _UPDATABLE = (
     '`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)'
 )
 _NOT_NEGATIVE = 'must be a non-negative integer'
+_UINT32_MAX = 2**32 - 1
 TOLERATION_KEYS = ('key', 'operator', 'value', 'effect')
 
 
@@ -124,10 +125,12 @@ def _containers(statuses: Field) -> None:
         check_device_health(statuses)
     if not [status for status in statuses.value if 'user' in status]:
         return
+    uid_max = _UINT32_MAX if statuses.gates.is_open('a container may report any uid of 32 bits') else INT32_MAX
     for user in (status['user']['linux'] for status in statuses):
         if statuses.parent.parent['spec']['os'].get('name') == 'windows':
             user.forbid('cannot be set for a windows pod')
-        for number in (*user.present('uid', 'gid'), *user.each('supplementalGroups')):
+        user['uid'].between(0, uid_max)
+        for number in (user['gid'], *user.each('supplementalGroups')):
             number.between(0, INT32_MAX)
 
 

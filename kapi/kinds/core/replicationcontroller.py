@@ -16,6 +16,7 @@ from kcore.meta.objects import Obj, get_path
 
 class ReplicationControllerStrategy(WorkloadStrategy):
     default_propagation = 'Orphan'
+    checks_prefix_until = 'ReplicationControllers take any generateName'
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
@@ -25,12 +26,6 @@ class ReplicationControllerStrategy(WorkloadStrategy):
         if labels:
             fill_empty(spec, selector=dict(labels))
             fill_empty(obj['metadata'], labels=dict(labels))
-
-    def check_name(self, obj: Field) -> None:
-        if self.gates.is_open('ReplicationControllers take any generateName'):
-            obj['metadata']['name'].optional()
-        else:
-            super().check_name(obj)
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']

@@ -8,7 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.kinds.rules import PROTOCOLS, check_ip, warn_ip
+from kapi.kinds.rules import PROTOCOLS, check_ip, check_tagged_immutable, warn_ip
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -51,7 +51,7 @@ class EndpointSliceStrategy(BuiltinStrategy):
             port['appProtocol'].if_set(names.label_key)
 
     def check_update(self, obj: Field) -> None:
-        obj.immutable('addressType')
+        check_tagged_immutable(obj, 'addressType')
 
     def warn(self, obj: Field) -> None:
         if obj.old is None and obj.get('addressType') == 'FQDN':

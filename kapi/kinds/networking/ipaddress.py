@@ -9,6 +9,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
+from kapi.kinds.rules import check_tagged_immutable
 from kapi.registry.addresses import IP_ADDRESSES
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
@@ -37,7 +38,7 @@ class IpAddressStrategy(PlainStrategy):
         parent['namespace'].optional(names.path_segment)
 
     def check_update(self, obj: Field) -> None:
-        obj['spec'].immutable('parentRef')
+        check_tagged_immutable(obj['spec'], 'parentRef')
 
 
 def _parent(obj: Obj, _now: datetime) -> str:

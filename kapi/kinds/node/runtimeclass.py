@@ -9,7 +9,7 @@ from kapi.kinds.podspec.placement import check_tolerations
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, text
 from kapi.kinds.resources import check_resources
-from kapi.kinds.rules import DECLARATIVE, check_labels
+from kapi.kinds.rules import DECLARATIVE, check_labels, check_tagged_immutable
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -31,7 +31,7 @@ class RuntimeClassStrategy(PlainStrategy):
             toleration.duplicate()
 
     def check_update(self, obj: Field) -> None:
-        obj.immutable('handler')
+        check_tagged_immutable(obj, 'handler')
 
     def warn(self, obj: Field) -> None:
         selector = obj['scheduling']['nodeSelector']

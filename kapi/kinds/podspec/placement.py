@@ -31,6 +31,8 @@ def check_tolerations(tolerations: Field) -> None:
         if operator == 'Exists':
             if value:
                 toleration['operator'].holding(value).invalid("value must be empty when `operator` is 'Exists'")
+        elif operator in {'Lt', 'Gt'} and toleration.gates.is_open('errors of tolerations list Lt and Gt'):
+            toleration['operator'].unsupported('Equal', 'Exists', 'Lt', 'Gt')  # their gate is closed
         elif operator and operator != 'Equal':
             toleration['operator'].unsupported('Equal', 'Exists')
         elif complaints := names.label_value(value or ''):

@@ -39,8 +39,20 @@ def check_container_security(context: Field) -> None:
     if context.get('allowPrivilegeEscalation') is False:
         if context.get('privileged'):
             context.invalid('cannot set `allowPrivilegeEscalation` to false and `privileged` to true')
-        if 'CAP_SYS_ADMIN' in ((context.get('capabilities') or {}).get('add') or ()):
+        if _adds_sys_admin(context) and not _may_keep_sys_admin(pod_spec_of(context.parent)):
             context.invalid('cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN')
+
+
+def _adds_sys_admin(context: Field) -> bool:
+    return 'CAP_SYS_ADMIN' in context['capabilities']['add']
+
+
+def _may_keep_sys_admin(spec: Field) -> bool:
+    """Whether the stored spec has a container that adds CAP_SYS_ADMIN without asking for escalation."""
+    if not spec.gates.is_open('updates may keep CAP_SYS_ADMIN without escalation'):
+        return False
+    contexts = (container['securityContext'] for container in spec.stored.each(*CONTAINER_LISTS))
+    return any(_adds_sys_admin(context) and not context['allowPrivilegeEscalation'] for context in contexts)
 
 
 def check_pod_security(spec: Field) -> None:

@@ -45,13 +45,23 @@ def _source(source: Field) -> None:
         case 'persistentVolumeClaim':
             source['claimName'].require()
         case 'image':
-            if isinstance(source.parent.parent.parent.parent, Root):  # a template may leave it to its controller
-                source.has('reference')
+            if not source['reference'] and _needs_image_references(source.parent.parent):
+                source['reference'].required()
             source['pullPolicy'].choice('Always', 'IfNotPresent', 'Never')
         case 'ephemeral':
             _claim_template(source['volumeClaimTemplate'])
         case _:
             check_storage_source(source, source.parent['name'].text, persistent=False)
+
+
+def _needs_image_references(volumes: Field) -> bool:
+    """Whether image volumes must name an image. A template that was stored without one may go on so."""
+    is_pod = isinstance(volumes.parent.parent, Root)
+    if is_pod:
+        return True
+    if not volumes.gates.is_open('image volumes of templates need a reference'):
+        return False
+    return all(volume['image'].get('reference') for volume in volumes.old or () if 'image' in volume)
 
 
 def _mode(holder: Field, key: str) -> None:

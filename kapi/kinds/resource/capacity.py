@@ -5,7 +5,7 @@ from __future__ import annotations
 from fractions import Fraction
 from itertools import pairwise
 
-from kapi.kinds.field import POSITIVE, Field
+from kapi.kinds.field import NOT_NEGATIVE, POSITIVE, Field
 from kapi.kinds.resource.rules import distinct, items
 from kcore.meta import quantity
 
@@ -67,10 +67,23 @@ def _steps(span: Field, reached: list[Field], capacity: Field) -> None:
         return
     if low.amount + step.amount > capacity.amount:
         step.invalid(f'one step {quantity.add(low.text, step.text)} is larger than capacity value: {capacity.text}')
+    if not _check_int64(span, [*reached, low, step]):
+        return
     number = quantity.milli if span.gates.is_open(FRACTIONS) else quantity.value
     for value in reached:
         if (number(value.text) - number(low.text)) % number(step.text):
             value.named('step').invalid(f'value is not a multiple of a given step ({step.text}) from ({low.text})')
+
+
+def _check_int64(span: Field, amounts: list[Field]) -> bool:
+    """Report the amounts of a range of whole numbers that are negative or too large. Returns whether none is."""
+    in_millis = span.gates.is_open(FRACTIONS) and any(Fraction(one.amount).denominator > 1 for one in amounts)
+    if in_millis or not span.gates.is_open('capacity ranges with a step must fit int64'):
+        return True
+    outside = [one for one in amounts if one.amount < 0 or quantity.overflows(one.text)]
+    for one in outside:
+        one.invalid(NOT_NEGATIVE if one.amount < 0 else f'must not be larger than {quantity.MAX_VALUE}')
+    return not outside
 
 
 def _whole(amount: Field) -> int:

@@ -15,6 +15,7 @@ from kcore.meta.objects import Obj
 
 class DeviceClassStrategy(BuiltinStrategy):
     returns_deleted_object = True
+    checks_prefix_until = 'DeviceClasses take any generateName'
 
     def is_slow_to_validate(self, obj: Obj) -> bool:
         return has_long_selectors(obj)

@@ -23,7 +23,7 @@ from kapi.kinds.resource.rules import (
     has_long_selectors,
     items,
 )
-from kapi.kinds.rules import check_conditions
+from kapi.kinds.rules import MORE_DECLARATIVE, check_conditions, check_tagged_immutable
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.meta import names
@@ -54,7 +54,7 @@ class ResourceClaimStrategy(PlainStrategy):
         claim_spec.check_spec(obj['spec'])
 
     def check_update(self, obj: Field) -> None:
-        obj.immutable('spec')
+        check_tagged_immutable(obj, 'spec')
         if obj['spec'].changed and not obj.gates.is_open(DECLARATIVE):
             claim_spec.check_spec(obj['spec'])
 
@@ -64,10 +64,14 @@ class ResourceClaimStrategy(PlainStrategy):
         allocated = {*map(share_of, results_of(claim.value))}
         for report in distinct(list(status['devices']), 'deviceID', _shown):
             _report(report, allocated)
-        if allocation.given and allocation.old is not None:
-            status.immutable('allocation')
-        elif allocation.given:
+        if not allocation.given:
+            return
+        if allocation.old is None:
             _allocation(allocation, claim_spec.request_names(claim['spec']))
+        elif not self.gates.is_open(MORE_DECLARATIVE):
+            status.immutable('allocation')
+        elif allocation.changed:
+            allocation.wrong('null: field cannot be modified once set')
 
 
 def _reservations(status: Field, *, deleted: bool) -> None:

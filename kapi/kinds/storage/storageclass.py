@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 
+from kapi.admission.plugins.default_classes import DefaultStorageClass
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
-from kapi.kinds.printing import AGE, flag, text
-from kapi.kinds.rules import DECLARATIVE
+from kapi.kinds.printing import AGE, changed_by, flag, text
+from kapi.kinds.rules import DECLARATIVE, check_tagged_immutable
 from kapi.registry.broken import forbidden
 from kapi.registry.kind import Col, Kind
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, annotations_of, name_of
+from kcore.meta.objects import Obj, name_of
 
-IS_DEFAULT = 'storageclass.kubernetes.io/is-default-class'
+_ONE_DEFAULT = 'lists mark only the effective default StorageClass'
 
 
 class StorageClassStrategy(PlainStrategy):
@@ -38,10 +41,10 @@ class StorageClassStrategy(PlainStrategy):
             term.holding('').duplicate()
 
     def check_update(self, obj: Field) -> None:
-        obj.immutable('volumeBindingMode')
+        check_tagged_immutable(obj, 'volumeBindingMode')
         for key in ('parameters', 'provisioner', 'reclaimPolicy'):
             if self.gates.is_open(DECLARATIVE):
-                obj.immutable(key)
+                check_tagged_immutable(obj, key)
             elif obj.get(key) != obj[key].old:
                 obj[key].forbidden(f'updates to {key} are forbidden.')
 
@@ -75,18 +78,32 @@ def _topology_term(term: Field) -> Field:
     return requirements.holding(frozenset((r.get('key'), frozenset(r.get('values') or ())) for r in requirements))
 
 
-def _name(obj: Obj, _now: datetime) -> str:
-    default = 'true' in map(annotations_of(obj).get, (IS_DEFAULT, IS_DEFAULT.replace('.', '.beta.', 1)))
-    return f'{name_of(obj)} (default)' if default else name_of(obj)
+def _name(obj: Obj, default: str) -> str:
+    return f'{default} (default)' if name_of(obj) == default else name_of(obj)
 
 
+def _marked_name(obj: Obj, _now: datetime) -> str:
+    return _name(obj, DefaultStorageClass.default_among([obj]))
+
+
+def _list_columns(kind: Kind, classes: Sequence[Obj]) -> tuple[Col, ...]:
+    """The columns of a list, whose names mark the class that a new claim would get."""
+    if not kind.strategy.gates.is_open(_ONE_DEFAULT):
+        return kind.columns
+    default = DefaultStorageClass.default_among(classes)
+    name, *others = kind.columns
+    return replace(name, value=lambda obj, _now: _name(obj, default)), *others
+
+
+_NAME = Col('Name', _marked_name, format='name', description='Name of the class, and whether it is the default.')
 KIND = Kind(
     resource=Resource('storage.k8s.io', 'v1', 'storageclasses', 'StorageClass', namespaced=False),
     strategy=StorageClassStrategy(),
     short=('sc',),
     name_first=False,
+    list_columns=_list_columns,
     columns=(
-        Col('Name', _name, format='name', description='Name of the class, and whether it is the default.'),
+        *changed_by(_ONE_DEFAULT, _NAME, text('metadata.name')),
         Col('Provisioner', text('provisioner'), description='Who makes the volumes.'),
         Col('ReclaimPolicy', text('reclaimPolicy', 'Delete'), description='What happens when one is released.'),
         Col('VolumeBindingMode', text('volumeBindingMode', 'Immediate'), description='When claims are bound.'),

@@ -10,7 +10,7 @@ from kapi.kinds.core.persistentvolume import check_volume_spec
 from kapi.kinds.core.storage_sources import check_driver_name, default_storage_source
 from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.printing import AGE, flag, text
-from kapi.kinds.rules import DECLARATIVE
+from kapi.kinds.rules import DECLARATIVE, check_tagged_immutable
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA, Invalid
 from kcore.meta import names
@@ -48,7 +48,7 @@ class VolumeAttachmentStrategy(PlainStrategy):
         obj['spec']['source']['persistentVolumeName'].if_set()
 
     def check_update(self, obj: Field) -> None:
-        obj.immutable('spec')
+        check_tagged_immutable(obj, 'spec')
         if self.gates.is_open(DECLARATIVE):
             self.check_create(obj)
 

@@ -20,6 +20,7 @@ from kapi.storage.codec import clone
 from kcore.meta.objects import Obj
 from kcore.meta.typed import joined, misfits, wrapped
 
+PARSED_FIRST = 'a patch is parsed before its object is read'
 CREATE_RACES_MAX = 5
 """How often an apply retries while the object keeps appearing and vanishing between its create and its update."""
 
@@ -76,7 +77,8 @@ async def read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
         raise BadRequest('metadata.managedFields must be nil')
     _check_fit(ctx, kind, config)
     if strict_error and options.field_validation == 'Strict':
-        raise BadRequest(f'error strict decoding YAML: error converting YAML to JSON: {strict_error}')
+        what = 'patch' if ctx.server.gates.is_open(PARSED_FIRST) else 'YAML'
+        raise BadRequest(f'error strict decoding {what}: error converting YAML to JSON: {strict_error}')
     if strict_error and options.field_validation == 'Warn':
         ctx.warnings += strict_error.split('\n  ')[1:]
     return config

@@ -5,6 +5,7 @@ from __future__ import annotations
 import orjson
 
 from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
+from kapi.registry.broken import complaints
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_uid, place
 from kapi.registry.options import write_options
@@ -12,6 +13,7 @@ from kapi.registry.write import Rules, Write, draft_of
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
+from kcore.meta import names
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, get_condition, set_condition, spec_of
 
@@ -38,6 +40,9 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
         raise BadRequest('name in URL does not match name in Binding object')
     if not target.get('name') or target.get('kind', 'Node') not in {'', 'Node'}:
         raise InvalidObject.single('Binding', '', 'target.name', 'Required value', 'FieldValueRequired')
+    bad_name = names.dns_subdomain(target['name'])
+    if bad_name and ctx.server.gates.is_open('a binding needs a valid node name'):
+        raise InvalidObject('Binding', '', name, complaints('target.name', target['name'], bad_name))
     place(BINDINGS, binding, ctx.info.namespace)
     binding = await admit(ctx, kind, BINDINGS.resource, binding, name=name, options=options)
     target = binding.get('target') or {}

@@ -19,13 +19,13 @@ from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation, WriteOptions, cannot_unmarshal, write_options
 from kapi.registry.write import WHOLE, draft_of
-from kapi.schemas import decode, structural
+from kapi.schemas import decode, gojson, structural
 from kapi.schemas.decode import whole_numbers
 from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs
 from kapi.server.bodies import read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
-from kapi.server.handlers.apply import apply
+from kapi.server.handlers.apply import PARSED_FIRST, apply
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
 from kcore.meta import patch as patches
@@ -74,7 +74,19 @@ async def read_patch(ctx: Context, kind: Kind, options: WriteOptions, *, what: K
         raise UnsupportedMediaType(
             f'the body of the request was in an unknown format - accepted media types include: {listed}'
         )
-    return Patch(ctx, target, media, await read_body(ctx), options.field_validation)
+    data = await read_body(ctx)
+    if ctx.server.gates.is_open(PARSED_FIRST) and _is_malformed(data):
+        raise BadRequest('invalid JSON patch')
+    return Patch(ctx, target, media, data, options.field_validation)
+
+
+def _is_malformed(data: bytes) -> bool:
+    """Whether Go finds a syntax error. It takes some JSON that orjson refuses, such as broken UTF-8."""
+    try:
+        orjson.loads(data)
+    except orjson.JSONDecodeError:
+        return bool(gojson.syntax_error(data))
+    return False
 
 
 @dataclass(slots=True)
