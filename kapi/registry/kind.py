@@ -107,7 +107,7 @@ class Kind:
     """False for the rare Table (events) that declares its own Name column elsewhere."""
     row_conditions: RowConditionsOf | None = None
     row_omits: tuple[str, ...] = ()
-    """Annotations that the metadata of a row lacks: upstream prints its internal type, which has fields for them."""
+    """Annotations that rows and bare metadata lack: upstream shows its internal type, which has fields for them."""
     row_order: Callable[[Obj], Any] | None = None
     """Sort key of the rows of a list; None: in the order of names."""
     list_columns: Callable[[Kind, Sequence[Obj]], tuple[Col, ...]] | None = None

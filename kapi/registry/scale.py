@@ -13,16 +13,28 @@ from kcore.meta import fields, fieldsets
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.selectors import SelectorError, from_label_selector, from_labels
+from kcore.meta.times import age
 
 SCALES = Kind(
     Resource('autoscaling', 'v1', 'scales', 'Scale'),
+    name_first=False,
+    columns=(
+        Col('Name', 'metadata.name'),
+        Col('Desired', lambda scale, _now: spec_of(scale).get('replicas', 0), 'integer'),
+        Col('Available', 'status.replicas', 'integer'),
+        Col('Age', lambda scale, now: age(scale['metadata'].get('creationTimestamp'), now)),
+    ),
+)
+"""The kind by which a Scale is read and printed. It is never stored."""
+CUSTOM_SCALES = Kind(
+    SCALES.resource,
     columns=(
         Col('Desired', 'spec.replicas', 'integer'),
         Col('Available', 'status.replicas', 'integer'),
         Col('Age', 'metadata.creationTimestamp', 'date'),
     ),
 )
-"""The kind by which a Scale is printed. It is never stored."""
+"""The kind by which the Scale of a custom resource is printed."""
 _REPLICAS = ('f:spec', 'f:replicas')
 
 

@@ -55,6 +55,8 @@ class Strategy:
     """Fields of the metadata whose change also raises the generation."""
     unconditional_update = True
     """A PUT without resourceVersion overwrites."""
+    create_through_status = False
+    """Whether a write to /status creates a missing object where the same write to the resource would."""
     create_on_update = False
     """A PUT of a missing object creates it (Lease, Event)."""
     default_propagation: Literal['Background', 'Orphan', 'Unsupported'] = 'Background'

@@ -14,7 +14,12 @@ from kapi.registry.kind import Col, Kind
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.times import age
 
-NAME = Col('Name', 'metadata.name', format='name', description='Name, unique within its namespace.')
+NAME = Col(
+    'Name',
+    lambda obj, _now: obj['metadata'].get('name', ''),
+    format='name',
+    description='Name, unique within its namespace.',
+)
 CREATED_AT = Col('Created At', 'metadata.creationTimestamp', type='date', description='When the object was created.')
 
 
@@ -45,13 +50,17 @@ def _cell(column: Col, obj: Obj, now: datetime, *, plain_date: bool) -> Any:
     return value
 
 
-def partial_metadata(obj: Obj) -> Obj:
-    return {'kind': 'PartialObjectMetadata', 'apiVersion': 'meta.k8s.io/v1', 'metadata': obj['metadata']}
+def partial_metadata(kind: Kind, obj: Obj, version: str) -> Obj:
+    """The object as a PartialObjectMetadata in a version of meta.k8s.io."""
+    if kind.row_omits:
+        obj = _without_annotations(obj, kind.row_omits)
+    return {'kind': 'PartialObjectMetadata', 'apiVersion': f'meta.k8s.io/{version}', 'metadata': obj['metadata']}
 
 
 def check_include(include: str) -> str:
     if include not in {'', 'None', 'Metadata', 'Object'}:
-        raise BadRequest(f'unrecognized includeObject value: "{include}"')
+        why = "must be 'Metadata', 'Object', 'None', or empty"
+        raise BadRequest(f'Unable to convert to Table as requested: includeObject: Invalid value: "{include}": {why}')
     return include or 'Metadata'
 
 
@@ -62,34 +71,25 @@ def _without_annotations(obj: Obj, keys: tuple[str, ...]) -> Obj:
     return {'metadata': metadata}
 
 
-def row(kind: Kind, obj: Obj, now: datetime, include: str) -> Obj:
+def row(kind: Kind, obj: Obj, now: datetime, include: str, version: str) -> Obj:
     found: Obj = {'cells': cells(kind, obj, now)}
     if kind.row_conditions is not None and (conditions := kind.row_conditions(obj)):
         found['conditions'] = conditions
     if include == 'Object':
         found['object'] = obj
     elif include == 'Metadata':
-        found['object'] = partial_metadata(_without_annotations(obj, kind.row_omits) if kind.row_omits else obj)
+        found['object'] = partial_metadata(kind, obj, version)
     else:
         found['object'] = None
     return found
 
 
-def table(
-    kind: Kind,
-    objects: Iterable[Obj],
-    now: datetime,
-    *,
-    include: str,
-    meta: Obj,
-    version: str = 'v1',
-    header: bool = True,
-) -> Obj:
-    """Build the Table of some objects. Without `header` it has no column definitions, as in a watch's later events."""
+def table(kind: Kind, objects: Iterable[Obj], now: datetime, *, include: str, meta: Obj, version: str) -> Obj:
+    """Build the Table of some objects in a version of meta.k8s.io."""
     return {
         'kind': 'Table',
         'apiVersion': f'meta.k8s.io/{version}',
         'metadata': meta,
-        'columnDefinitions': definitions(kind) if header else None,
-        'rows': [row(kind, obj, now, include) for obj in objects],
+        'columnDefinitions': definitions(kind),
+        'rows': [row(kind, obj, now, include, version) for obj in objects],
     }

@@ -65,7 +65,7 @@ async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Rep
     if ctx.form.media == PROTOBUF:
         form, gates = ctx.form, ctx.server.gates
         unknown = [None] * len(objects)
-        messages = await _encoded(ctx, objects, lambda obj: protoencode.message(shown(obj, form), gates), unknown)
+        messages = await _encoded(ctx, objects, lambda obj: protoencode.message(shown(kind, obj, form), gates), unknown)
         return _protobuf_reply(ctx, kind, messages, {})
     return await _reply(ctx, kind, objects, lambda obj: obj, {})
 
@@ -167,10 +167,10 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
             include = table.check_include(text(ctx.info.query, 'includeObject'))
             now = ctx.as_of or ctx.server.env.clock.wall()
             empty = table.table(kind, (), now, include=include, meta=meta, version=ctx.form.version)
-            return empty, lambda obj: table.row(kind, obj, now, include)
+            return empty, lambda obj: table.row(kind, obj, now, include, ctx.form.version)
         case transform if transform == PARTIAL_LIST:
             named = {'kind': PARTIAL_LIST, 'apiVersion': ctx.form.meta_version}
-            return _empty_list(kind, meta) | named, lambda obj: shown(obj, ctx.form)
+            return _empty_list(kind, meta) | named, lambda obj: shown(kind, obj, ctx.form)
         case '':
             omitted = () if kind.edition else ('kind', 'apiVersion')
             return _empty_list(kind, meta), lambda obj: without(obj, *omitted)

@@ -49,6 +49,7 @@ _STATUS_WITHOUT_TABLE = {
     ('resource.k8s.io', 'devicetaintrules'),
     ('resource.k8s.io', 'resourceclaims'),
 }
+_REVIEW_GROUPS = {'authentication.k8s.io', 'authorization.k8s.io'}
 _USUAL_STARTS = {
     (code, media): f'HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: {media}\r\n'
     for code in (200, 201, 404, 409)
@@ -59,8 +60,18 @@ _USUAL_STARTS = {
 def choose_form(ctx: Context, protobuf: Protobuf = 'anything') -> None:
     """Negotiate the response's form from the Accept header. Raises NotAcceptable."""
     info = ctx.info
-    tables = info.subresource != 'status' or (info.group, info.plural) not in _STATUS_WITHOUT_TABLE
+    tables = _has_table(ctx)
     ctx.form = negotiate(websockets.accept(ctx.raw), watch=info.verb == 'watch', protobuf=protobuf, tables=tables)
+
+
+def _has_table(ctx: Context) -> bool:
+    """Whether the answer can be a Table. Upstream prints what can be listed, a scale, and most statuses."""
+    info = ctx.info
+    if info.subresource == 'status':
+        return (info.group, info.plural) not in _STATUS_WITHOUT_TABLE
+    if info.subresource:
+        return info.subresource == 'scale'
+    return info.group not in _REVIEW_GROUPS and (info.group, info.plural) != ('', 'bindings')
 
 
 def narrow_form(ctx: Context, kind: Kind) -> None:
@@ -77,9 +88,9 @@ def dump(obj: Any, form: Form, gates: Gates) -> bytes:
     return goyaml.dump(obj).encode() if form.media == YAML else protoencode.encode(obj, gates)
 
 
-def shown(obj: Obj, form: Form) -> Obj:
+def shown(kind: Kind, obj: Obj, form: Form) -> Obj:
     """The object, or its metadata alone if the form asks for that."""
-    return {'kind': PARTIAL, 'apiVersion': form.meta_version, 'metadata': obj['metadata']} if form.transform else obj
+    return table.partial_metadata(kind, obj, form.version) if form.transform else obj
 
 
 def protobuf_view(form: Form) -> str:
@@ -91,7 +102,7 @@ def protobuf_message(kind: Kind, entry: Entry, form: Form) -> bytes:
     """A served entry in protobuf, without the envelope. It is encoded once for all gets, lists and watches."""
     name = protobuf_view(form)
     return entry.view(
-        name, lambda entry: protoencode.message(shown(served_obj(kind, entry), form), kind.strategy.gates)
+        name, lambda entry: protoencode.message(shown(kind, served_obj(kind, entry), form), kind.strategy.gates)
     )
 
 
@@ -100,21 +111,22 @@ def protobuf_body(kind: Kind, entry: Entry, form: Form) -> bytes:
     return protoencode.enveloped(*named, protobuf_message(kind, entry, form))
 
 
+def in_form(ctx: Context, kind: Kind, obj: Obj) -> Obj:
+    """One object as the client asked for it: whole, as its metadata, or as a Table."""
+    if ctx.form.transform != 'Table':
+        return shown(kind, obj, ctx.form)
+    include = table.check_include(text(ctx.info.query, 'includeObject'))
+    meta = {'resourceVersion': rv} if (rv := obj['metadata'].get('resourceVersion')) else {}
+    now = ctx.as_of or ctx.server.env.clock.wall()
+    return table.table(kind, [obj], now, include=include, meta=meta, version=ctx.form.version)
+
+
 def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
     """One object that is not in the cache (a Scale, a review, a dry run)."""
     form = ctx.form
-    match form.transform:
-        case '':
-            return Reply(dump(obj, form, ctx.server.gates), status, form.content_type)
-        case 'Table':
-            include = table.check_include(text(ctx.info.query, 'includeObject'))
-            meta = {'resourceVersion': rv} if (rv := obj['metadata'].get('resourceVersion')) else {}
-            now = ctx.as_of or ctx.server.env.clock.wall()
-            body = table.table(kind, [obj], now, include=include, meta=meta, version=form.version)
-            return Reply(dump(body, form, ctx.server.gates), status, form.content_type)
-        case transform if transform == PARTIAL:
-            return Reply(dump(shown(obj, form), form, ctx.server.gates), status, form.content_type)
-    raise NotAcceptable(f'you requested {PARTIAL_LIST}, but the requested object is not a list ({obj["kind"]})')
+    if form.transform == PARTIAL_LIST:
+        raise NotAcceptable(f'you requested {PARTIAL_LIST}, but the requested object is not a list ({obj["kind"]})')
+    return Reply(dump(in_form(ctx, kind, obj), form, ctx.server.gates), status, form.content_type)
 
 
 def entry_reply(ctx: Context, kind: Kind, entry: Entry, status: int = 200) -> Reply:

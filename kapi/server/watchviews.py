@@ -89,7 +89,7 @@ def view_of(ctx: Context, kind: Kind) -> View:
 
         return _once(f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}', rows)
     if form.transform == PARTIAL:
-        return _once(f'partial/{form.version}', lambda entry: orjson.dumps(shown(entry.glance(), form)))
+        return _once(f'partial/{form.version}', lambda entry: orjson.dumps(shown(kind, entry.glance(), form)))
     if kind.alias is not None or kind.conversion is not None:
         name = f'served/{kind.resource.api_version}/{kind.edition}'
         return _once(name, lambda entry: served_entry(kind, entry).raw)

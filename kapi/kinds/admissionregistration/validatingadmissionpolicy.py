@@ -24,6 +24,7 @@ VALUE_EXPRESSION_BYTES_MAX = 5 * 1024
 class ValidatingAdmissionPolicyStrategy(PolicyStrategy):
     status_keeps = RESET_FOR_STATUS
     unowned = STATUS_OWNS_NO_METADATA
+    create_through_status = True
 
     def check(self, obj: Field) -> None:
         expressions = Expressions(obj)

@@ -44,6 +44,7 @@ class ServiceStrategy(PlainStrategy):
     rechecks_name_until = 'more updates take any generateName'
     returns_deleted_object = True
     create_on_update = True
+    create_through_status = True
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)

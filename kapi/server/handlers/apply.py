@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from kapi import addons
 from kapi.authz.union import Attributes, forbidden
 from kapi.errors import AlreadyExists, BadRequest, Conflict, NotFound
@@ -9,6 +11,7 @@ from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_name
 from kapi.registry.options import WriteOptions, write_options
+from kapi.registry.write import WHOLE, Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import conform
@@ -28,7 +31,8 @@ CREATE_RACES_MAX = 5
 async def apply(ctx: Context, kind: Kind) -> Reply:
     """Serve a server-side apply. Raises Conflict for fields of other managers, unless forced."""
     options = apply_options(ctx)
-    config = await read_config(ctx, kind, options)
+    creates = creates_missing(ctx, kind)
+    config = await (_read_config(ctx, kind, options) if creates else read_part(ctx, kind, options, what=kind))
     write = ctx.write(options)
     write.operation, write.recorded, write.replaces = 'Apply', True, True
     rules = stored_kind(kind)
@@ -44,7 +48,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
         try:
             return entry_reply(ctx, kind, await registry.update(rules, namespace, name, transform, write))
         except NotFound:
-            if ctx.info.subresource:
+            if not creates:
                 raise
         await may_create(ctx)
         fresh = await transform(None)
@@ -54,7 +58,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
         check_name(fresh, name)
         fresh['metadata'].pop('resourceVersion', None)
         try:
-            return entry_reply(ctx, kind, await registry.create(rules, namespace, fresh, write), 201)
+            return entry_reply(ctx, kind, await registry.create(rules, namespace, fresh, as_create(write)), 201)
         except AlreadyExists:
             continue
     raise AlreadyExists.of(kind.resource, name)
@@ -65,7 +69,16 @@ def apply_options(ctx: Context) -> WriteOptions:
     return write_options(ctx.info.query, 'PatchOptions', ctx.user_agent, applies=True)
 
 
-async def read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
+async def read_part(ctx: Context, kind: Kind, options: WriteOptions, *, what: Kind) -> Obj:
+    """The configuration of type `what` for a subresource of `kind`. Raises NotFound rather than BadRequest."""
+    try:
+        return await _read_config(ctx, what, options)
+    except BadRequest:
+        await ctx.server.registry.get(stored_kind(kind), namespace_of(ctx, kind), ctx.info.name)
+        raise
+
+
+async def _read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
     """The configuration as it was sent, with its nulls and zeros. Raises BadRequest."""
     config, strict_error = await parsed(ctx, await read_body(ctx), YAML)
     r = kind.resource
@@ -106,6 +119,16 @@ def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
         meta = config['metadata'] if isinstance(config.get('metadata'), dict) else {}
         who = f'{meta.get("namespace", "")}/{meta.get("name", "")}; {r.group}/{r.version}, Kind={r.kind}'
         raise BadRequest(f'failed to create typed patch object ({who}): {joined(errors)}')
+
+
+def creates_missing(ctx: Context, kind: Kind) -> bool:
+    """Whether a write to the request's path can create its object."""
+    return not ctx.info.subresource or (ctx.info.subresource == 'status' and kind.strategy.create_through_status)
+
+
+def as_create(write: Write) -> Write:
+    """The write without its subresource, so that no create escapes the admission of its resource."""
+    return replace(write, subresource='', rules=WHOLE)
 
 
 async def may_create(ctx: Context) -> None:

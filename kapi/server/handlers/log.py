@@ -13,6 +13,7 @@ from kapi.server import websockets
 from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
 from kapi.server.relay import pour
+from kapi.server.respond import choose_form
 from kapi.server.websockets import Chunks, Messages, Sink
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network import http
@@ -84,6 +85,8 @@ async def node_url(ctx: Context, pod: Obj) -> str | None:
 
 async def log(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
     """Stream a container's log. Raises NotFound, BadRequest; InternalError when the node cannot be reached."""
+    if 'as=Table' in ctx.raw.headers.get('Accept', ''):
+        choose_form(ctx)  # raises NotAcceptable unless the client takes another form too
     query = ctx.info.query
     _check_options(ctx.info.name, query)
     pod = (await ctx.server.registry.get(kind, ctx.info.namespace, ctx.info.name)).obj

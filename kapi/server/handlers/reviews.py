@@ -122,7 +122,7 @@ REVIEWS: Mapping[tuple[str, str], Callable[[Context, Obj], Awaitable[Reply]]] = 
 
 
 async def review(ctx: Context, kind: Kind) -> Reply:
-    """Answer a review. A request for it as a Table gets 406."""
+    """Answer a review. A request for its metadata alone gets 406."""
     if ctx.form.transform:
         raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kapi.errors import NotFound
 from kapi.registry.kind import Kind, Scale
 from kapi.registry.metadata import check_name, check_uid, place
 from kapi.registry.options import write_options
-from kapi.registry.scale import SCALES, apply_scale, scale_of, take_managers, with_managers
+from kapi.registry.scale import CUSTOM_SCALES, SCALES, apply_scale, scale_of, take_managers, with_managers
 from kapi.registry.write import Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
-from kapi.server.handlers.apply import apply_options, decoded, read_config
+from kapi.server.handlers.apply import apply_options, decoded, read_part
 from kapi.server.handlers.get import namespace_of
 from kapi.server.handlers.patch import APPLY, media_of, read_patch
+from kapi.server.handlers.update import IGNORES_UID
 from kapi.server.respond import obj_reply, served_obj
 from kapi.storage.codec import clone
 from kapi.storage.entries import Entry
@@ -26,7 +28,7 @@ async def serve(scale: Scale, ctx: Context, kind: Kind) -> Reply:
 
 
 def _reply(ctx: Context, kind: Kind, scale: Scale, entry: Entry) -> Reply:
-    return obj_reply(ctx, SCALES, scale_of(kind, scale, served_obj(kind, entry)))
+    return obj_reply(ctx, CUSTOM_SCALES if kind.edition else SCALES, scale_of(kind, scale, served_obj(kind, entry)))
 
 
 async def get(ctx: Context, kind: Kind, scale: Scale) -> Reply:
@@ -37,7 +39,14 @@ async def get(ctx: Context, kind: Kind, scale: Scale) -> Reply:
 async def update(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     options = write_options(ctx.info.query, 'UpdateOptions', ctx.user_agent)
     wanted = await read_object(ctx, kind, options, what=SCALES)
-    return await _written(ctx, kind, scale, ctx.write(options), lambda _: clone(wanted))
+    try:
+        return await _written(ctx, kind, scale, ctx.write(options), lambda _: clone(wanted))
+    except NotFound:
+        if not ctx.server.gates.is_open(IGNORES_UID):
+            place(kind, wanted, namespace_of(ctx, kind))
+            check_name(wanted, ctx.info.name)
+            check_uid(kind.resource, wanted, None)
+        raise
 
 
 async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
@@ -47,7 +56,7 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
         return await _written(ctx, kind, scale, ctx.write(options), await read_patch(ctx, kind, options, what=SCALES))
     write = ctx.write(apply_options(ctx))
     write.operation, write.recorded = 'Apply', True
-    config = await read_config(ctx, SCALES, write.options)
+    config = await read_part(ctx, kind, write.options, what=SCALES)
 
     def applied(before: Obj) -> Obj:
         return decoded(ctx, SCALES, ctx.server.registry.ownership.apply(SCALES, before, config, write))

@@ -46,12 +46,15 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     spec = request.setdefault('spec', {})
     lifetime_s = spec['expirationSeconds'] = spec.get('expirationSeconds') or LIFETIME_S
     _check_lifetime(lifetime_s)
+    ctx.server.registry.ownership.record(TOKEN_REQUESTS, request, None, ctx.write(options))
     await admit(ctx, kind, TOKEN_REQUESTS.resource, request, options=options)
     spec['audiences'] = spec.get('audiences') or list(ctx.server.tokens.audiences)
     bound = await _bound(ctx, namespace, name, spec.get('boundObjectRef'))
     expires = ctx.server.env.clock.wall() + timedelta(seconds=lifetime_s)
     created = format_time(ctx.server.env.clock.wall())
     request['metadata'] = {'name': name, 'namespace': namespace, 'creationTimestamp': created}
+    if 'managedFields' in meta:
+        request['metadata']['managedFields'] = meta['managedFields']
     if checks_uid:
         request['metadata']['uid'] = uid_of(account)
     if options.dry_run:

@@ -9,11 +9,13 @@ from kapi.registry.metadata import check_name, check_uid, place
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
-from kapi.server.handlers.apply import may_create
+from kapi.server.handlers.apply import as_create, creates_missing, may_create
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
 from kapi.storage.codec import copies
 from kcore.meta.objects import Obj
+
+IGNORES_UID = 'an update of a missing object ignores its uid'
 
 
 async def update(ctx: Context, kind: Kind) -> Reply:
@@ -38,13 +40,16 @@ async def update(ctx: Context, kind: Kind) -> Reply:
     except NotFound:
         # Source: Store.Update in apiserver's registry/generic/registry/store.go.
         stored = next(versions)
-        creates = kind.strategy.create_on_update and not ctx.info.subresource
-        if creates or not ctx.server.gates.is_open('an update of a missing object ignores its uid'):
+        creates = kind.strategy.create_on_update and creates_missing(ctx, kind)
+        if creates or not ctx.server.gates.is_open(IGNORES_UID):
             check_uid(rules.resource, stored, None)
         if not creates:
             raise
         await may_create(ctx)
         stored['metadata'].pop('resourceVersion', None)
-        entry = await ctx.server.registry.create(rules, namespace, stored, write)
+        if write.subresource:
+            ctx.server.registry.ownership.record(rules, stored, None, write)
+            write.recorded = True
+        entry = await ctx.server.registry.create(rules, namespace, stored, as_create(write))
         return entry_reply(ctx, kind, entry, 201)
     return entry_reply(ctx, kind, entry)

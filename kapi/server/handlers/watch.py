@@ -16,7 +16,6 @@ from functools import partial
 from aiohttp import web
 
 from kapi.errors import Expired, InternalError, to_status
-from kapi.registry import table
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind
 from kapi.registry.listing import scope_of, settle
@@ -31,7 +30,7 @@ from kapi.server.handlers.kubectl import read_options
 from kapi.server.http2 import outlet_of, when_left
 from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
 from kapi.server.negotiation import JSON, PROTOBUF
-from kapi.server.respond import shown, takes_gzip, warning_headers
+from kapi.server.respond import in_form, takes_gzip, warning_headers
 from kapi.server.watchviews import View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
@@ -296,8 +295,5 @@ class _Stream:
         meta: Obj = {'resourceVersion': str(rv), **empty_metadata(self.ctx.server.gates)}
         if annotations:
             meta['annotations'] = annotations
-        if self.ctx.form.transform == 'Table':
-            body = table.table(self.kind, [], self.ctx.server.env.clock.wall(), include='None', meta=meta)
-        else:
-            body = shown({'kind': r.kind, 'apiVersion': r.api_version, 'metadata': meta}, self.ctx.form)
-        return notice(self.ctx, 'BOOKMARK', body)
+        obj = {'kind': r.kind, 'apiVersion': r.api_version, 'metadata': meta}
+        return notice(self.ctx, 'BOOKMARK', in_form(self.ctx, self.kind, obj))
