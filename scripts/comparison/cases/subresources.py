@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import CONTAINER, LABELS, config_map, deployment, named, pod, thing, things
+from scripts.comparison.cases._served import each_kind
 from scripts.comparison.session import Session
 
 
@@ -125,3 +126,26 @@ def a_pod_without_a_node_has_no_streams(api: Session) -> None:
         api.get(obj, 'log', **query)
     for sub in ('exec', 'attach', 'portforward', 'proxy', 'none', 'status/a'):
         api.get(obj, sub)
+
+
+def the_subresources_of_a_missing_object_are_written(api: Session) -> None:
+    for obj, subresources in each_kind(api):
+        for subresource in subresources:
+            body = named(obj['apiVersion'], obj['kind'], obj['metadata']['name'], status={})
+            if subresource == 'scale':
+                body = named('autoscaling/v1', 'Scale', obj['metadata']['name'], spec={'replicas': 1})
+            with_uid = body | {'metadata': body['metadata'] | {'uid': 'x'}}
+            api.patch(obj, {}, sub=subresource)
+            for sent in (body, with_uid, body | {'unknown': 1}, body | {'kind': 'Other'}):
+                api.patch(obj, sent, 'apply', subresource, fieldManager='twin', dryRun='All')
+                api.send('PUT', api.path(obj, subresource), sent, dryRun='All')
+
+
+def a_whole_object_is_written_to_the_status_of_a_missing_one(api: Session) -> None:
+    """The Service needs no address, because one that upstream creates in this way gets none."""
+    for obj, subresources in each_kind(api):
+        if obj['kind'] == 'Service':
+            obj['spec'] = {'type': 'ExternalName', 'externalName': 'a.example'}
+        if 'status' in subresources:
+            api.apply(obj, sub='status', dryRun='All')
+            api.update(obj, 'status', dryRun='All')

@@ -1,0 +1,38 @@
+"""One valid object of each kind that a side serves, with its subresources."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kcore.meta.objects import Obj
+from scripts.comparison.cases._objects import named, thing, things
+from scripts.comparison.session import Session, root_of
+from scripts.comparison.values import samples
+
+
+def each_kind(api: Session) -> Iterator[tuple[Obj, list[str]]]:
+    """Yield an object of each stored kind and of a custom one, and its subresources that can be read and patched.
+
+    The object is not created. What the caller creates is deleted before the next kind.
+    """
+    api.define(things())
+    objects = [thing(spec={'replicas': 1})]
+    for key, bodies in samples()['kinds'].items():
+        api_version, kind = key.split()
+        objects.append(named(api_version, kind, 'twin') | bodies[0])
+    for obj in objects:
+        plural = api.collection(obj).rpartition('/')[2]
+        patchable = _patchable(api, obj['apiVersion'])
+        if plural not in patchable:
+            continue
+        subresources = {name.partition('/')[2] for name in patchable if name.startswith(f'{plural}/')}
+        api.note = f'{obj["apiVersion"]} {obj["kind"]}'
+        with api.temporary():
+            yield obj, sorted(subresources - {'proxy'})
+
+
+def _patchable(api: Session, api_version: str) -> list[str]:
+    with api.unobserved():
+        answer = api.send('GET', root_of(api_version))
+    resources = answer.body['resources'] if answer.ok else ()
+    return [resource['name'] for resource in resources if 'patch' in resource['verbs']]
