@@ -6,9 +6,13 @@ from collections.abc import Iterator
 
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
+from kapi.kinds.rules import MORE_DECLARATIVE
+from kapi.registry.broken import shown
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError, parse_field_selector, parse_label_selector
+
+_ONE_QUESTION = 'exactly one of nonResourceAttributes or resourceAttributes must be specified'
 
 
 class AccessReviewStrategy(PlainStrategy):
@@ -23,10 +27,12 @@ class AccessReviewStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         spec, metadata = obj['spec'], obj['metadata']
         resource, path = spec['resourceAttributes'], spec['nonResourceAttributes']
-        if resource.given and path.given:
+        if resource.given == path.given and self.gates.is_open(MORE_DECLARATIVE):
+            spec.wrong(f'{shown(path.value)}: {_ONE_QUESTION}')
+        elif resource.given and path.given:
             path.invalid('cannot be specified in combination with resourceAttributes')
         elif not resource.given and not path.given:
-            resource.invalid('exactly one of nonResourceAttributes or resourceAttributes must be specified')
+            resource.invalid(_ONE_QUESTION)
         if not self._own and not spec.filled('user', 'groups'):
             spec['user'].invalid('at least one of user or group must be specified')
         for selector in resource.present('fieldSelector', 'labelSelector'):

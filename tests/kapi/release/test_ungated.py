@@ -52,3 +52,13 @@ async def test_a_patch_is_parsed_before_its_object_is_read_from_1_37(
         repeated = b'apiVersion: v1\nkind: Pod\nkind: Pod\n'
         applied = await api.patch(f'{PODS}/p?fieldManager=m&fieldValidation=Strict', repeated, 'apply-patch')
         assert strict in applied.json['message']
+
+
+@pytest.mark.parametrize(('release', 'field'), [('1.36', 'spec.resourceAttributes'), ('1.37', 'spec')])
+async def test_a_review_without_a_question_is_refused_at_its_spec_from_1_37(
+    serve: Any, release: str, field: str
+) -> None:
+    async with serve(kubernetes_version=release) as world:
+        api = await world.user('admin', 'system:masters')
+        refused = await api.post('/apis/authorization.k8s.io/v1/selfsubjectaccessreviews', {'spec': {}})
+        assert [cause['field'] for cause in refused.json['details']['causes']] == [field]
