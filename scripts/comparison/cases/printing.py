@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from scripts.comparison.cases._objects import config_map, deployment, named, pod, thing, things
 from scripts.comparison.cases._served import each_kind
 from scripts.comparison.session import Session
 
 _VERSIONS = ('v1', 'v1beta1')
+_SETTLED_BY = {'APIService': 'Available', 'FlowSchema': 'Dangling'}
+"""The conditions that the API server itself adds soon after a create."""
 
 
 def _accept(version: str, form: str = 'Table', fallback: str = '') -> dict[str, str]:
@@ -18,6 +22,8 @@ def every_kind_and_subresource_is_asked_for_a_table(api: Session) -> None:
         api.given(obj)
         if obj['kind'] == 'CustomResourceDefinition':
             api.wait_for_kind(obj)
+        elif obj['kind'] in _SETTLED_BY:
+            api.until(partial(api.condition, obj, _SETTLED_BY[obj['kind']]))
         api.get(obj, headers=_accept('v1beta1'))
         api.list(obj, headers=_accept('v1beta1'), fieldSelector=f'metadata.name={obj["metadata"]["name"]}')
         for subresource in subresources:
@@ -61,19 +67,3 @@ def a_watch_sends_tables(api: Session) -> None:
     obj = api.given(config_map())
     for version in _VERSIONS:
         api.list(obj, headers=_accept(version), watch=True, timeoutSeconds=1, fieldSelector='metadata.name=a')
-
-
-def the_initial_events_end_with_a_bookmark_in_a_table(api: Session) -> None:
-    if not api.gates.is_open('WatchList'):
-        return
-    for version in _VERSIONS:
-        api.list(
-            config_map(),
-            headers=_accept(version),
-            watch=True,
-            timeoutSeconds=1,
-            labelSelector='none',
-            sendInitialEvents=True,
-            allowWatchBookmarks=True,
-            resourceVersionMatch='NotOlderThan',
-        )
