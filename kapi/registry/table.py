@@ -71,7 +71,7 @@ def _without_annotations(obj: Obj, keys: tuple[str, ...]) -> Obj:
     return {'metadata': metadata}
 
 
-def row(kind: Kind, obj: Obj, now: datetime, include: str, version: str) -> Obj:
+def row(kind: Kind, obj: Obj, now: datetime, include: str, version: str = 'v1') -> Obj:
     found: Obj = {'cells': cells(kind, obj, now)}
     if kind.row_conditions is not None and (conditions := kind.row_conditions(obj)):
         found['conditions'] = conditions
