@@ -3,7 +3,7 @@
 Theory: the same (source, object, type, reason, message) becomes one Event whose `count` grows; from the tenth different
 message of one reason on they are combined into one, until ten minutes pass without any; each object has a bucket of 25
 events, refilled by one every five minutes, and what the bucket holds back still counts. `Correlator` is pure.
-Repetitions that wait together are sent in one write.
+Events are sent at once, except under load. Repetitions that wait together are sent in one write.
 Source: client-go tools/record/events_cache.go.
 """
 
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import OrderedDict, deque
+from collections import Counter, OrderedDict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
@@ -44,7 +44,10 @@ REFILL_PER_S = 1 / 300
 ATTEMPTS_MAX = 5
 """Tries to send one event before it is dropped."""
 SETTLE_S = 0.5
-"""How long the first event of a group waits for more. The API server meanwhile finishes the work that they report."""
+"""How long events wait for more under load. The API server meanwhile finishes the work that they report."""
+LOAD_EVENTS = SIMILAR_MAX
+"""So many events of one reason within LOAD_WINDOW_S are load. From this number on, waiting saves combined writes."""
+LOAD_WINDOW_S = 1.0
 FLUSH_S = 1.0
 """How long an orderly stop may take to send what is still waiting."""
 SENDERS = 8
@@ -237,6 +240,29 @@ class Pace:
         return max(0.0, self._empty_at - now)
 
 
+class _Load:
+    """Tells whether a recorder is under load. Times are monotonic seconds. Pure.
+
+    Each reason is counted separately, so that the several steps of one pod's start count as one piece of work.
+    """
+
+    def __init__(self) -> None:
+        self._reasons: Counter[str] = Counter()
+        self._window_end = float('-inf')
+        self._high_until = float('-inf')
+
+    def count(self, reason: str, now: float) -> None:
+        if now >= self._window_end:
+            self._reasons.clear()
+            self._window_end = now + LOAD_WINDOW_S
+        self._reasons[reason] += 1
+        if self._reasons[reason] >= LOAD_EVENTS:
+            self._high_until = now + LOAD_WINDOW_S
+
+    def is_high(self, now: float) -> bool:
+        return now < self._high_until
+
+
 class EventRecorder:
     """Records Events in the background.
 
@@ -257,6 +283,7 @@ class EventRecorder:
         self._client, self._env, self._pace = client, env, pace or Pace()
         self._queue_max = queue_max
         self._correlator = Correlator(component, host)
+        self._load = _Load()
         self._queue: deque[Fact] = deque()
         self._objects: deque[deque[Fact]] = deque()
         """What is being sent: the facts of one object in each."""
@@ -282,6 +309,7 @@ class EventRecorder:
         involved = reference(obj) | ({'fieldPath': field_path} if field_path else {})
         now = self._env.clock.wall()
         self._queue.append(Fact(involved, type_, reason, message, now, action, related and reference(related)))
+        self._load.count(reason, self._env.clock.monotonic())
         self._wake.set()
 
     def forget_deleted(self, old: Obj | None, new: Obj | None) -> None:
@@ -302,7 +330,8 @@ class EventRecorder:
         try:
             while True:
                 await self._wake.wait()
-                await asyncio.sleep(SETTLE_S)
+                if self._load.is_high(self._env.clock.monotonic()):
+                    await asyncio.sleep(SETTLE_S)
                 await self._send_waiting()
         finally:
             await self._flush()
@@ -340,7 +369,11 @@ class EventRecorder:
             writes = self._interrupted.popleft() if self._interrupted else self._correlate(self._objects.popleft())
             try:
                 while writes:
-                    await self._send(writes.popleft())
+                    write = writes.popleft()
+                    await self._send(write)
+            except asyncio.CancelledError:
+                writes.appendleft(write)  # it may not have arrived, and a second copy changes nothing
+                raise
             finally:
                 if writes:
                     self._interrupted.append(writes)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from datetime import UTC, datetime
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -20,6 +21,8 @@ from kclient.events import (
     Pace,
 )  # fmt: skip
 from kclient.kubeconfig import ClientConfig
+from kcore import tasks
+from kcore.sim import World
 from tests.support.waiting import until
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
@@ -91,17 +94,16 @@ def test_after_a_burst_events_are_paced_and_a_quiet_time_allows_another_burst():
 async def test_the_recorder_keeps_to_its_pace(client, env, monkeypatch):
     waits = []
     monkeypatch.setattr('kclient.events.asyncio.sleep', lambda seconds: no_wait(waits, seconds))
-    monkeypatch.setattr('kclient.events.SETTLE_S', 0)
     recorder = EventRecorder(client, env, 'me', pace=Pace(per_s=0.001, burst=2))
     for n in range(3):
         recorder.event(
             POD | {'metadata': {'name': f'p{n}', 'namespace': 'default', 'uid': str(n)}}, 'Normal', 'Why', 'x'
         )
     task = asyncio.ensure_future(recorder.run())
-    while len(waits) < 4:
+    while len(waits) < 3:
         await asyncio.wait({task}, timeout=0.01)
     task.cancel()
-    assert sorted(round(w, -2) for w in waits) == [0, 0, 0, 1000]
+    assert sorted(round(w, -2) for w in waits) == [0, 0, 1000]
 
 
 async def no_wait(waits, seconds):
@@ -166,7 +168,24 @@ async def test_a_server_that_hangs_holds_up_a_stop_for_a_second_and_no_longer(cl
     task.cancel()
     async with asyncio.timeout(60):
         await asyncio.gather(task, return_exceptions=True)
-    assert recorder.dropped == 3, 'those that were never tried'
+    assert recorder.dropped == 6
+
+
+async def test_a_write_that_a_stop_interrupts_is_sent_again(api, client, env):
+    recorder = EventRecorder(client, env, 'me')
+    writing = asyncio.Event()
+
+    async def hang_once(_, event):
+        del client.create
+        writing.set()
+        await asyncio.Event().wait()
+
+    client.create = hang_once
+    task = asyncio.ensure_future(recorder.run())
+    recorder.event(POD, 'Normal', 'Killing', 'x')
+    await writing.wait()
+    await tasks.stop(task)
+    assert [event['reason'] for event in api.all('events')] == ['Killing']
 
 
 def test_the_bucket_of_an_object_refills_by_one_event_in_five_minutes():
@@ -227,3 +246,45 @@ async def test_a_deleted_object_is_forgotten_although_its_event_was_waiting_or_h
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
     assert [event['count'] for event in api.all('events')] == [1, 1]
+
+
+def write_times(timeline: list[tuple[float, str, str]]) -> list[float]:
+    """Record each (second, pod, reason) in virtual time, and return the seconds at which the recorder writes."""
+    world = World(1)
+    began = world.clock.monotonic()
+    times = []
+    write = AsyncMock(side_effect=lambda *_: times.append(round(world.clock.monotonic() - began, 3)))
+
+    async def record() -> None:
+        recorder = EventRecorder(Mock(create=write, patch=write), world.host('127.0.0.1').env, 'me')
+        task = asyncio.ensure_future(recorder.run())
+        for second, name, reason in timeline:
+            await asyncio.sleep(began + second - world.clock.monotonic())
+            recorder.event({'kind': 'Pod', 'metadata': {'name': name}}, 'Normal', reason, f'at {second}')
+        await asyncio.sleep(60)
+        await tasks.stop(task)
+
+    world.run(record())
+    return times
+
+
+def test_the_events_of_nine_pods_that_start_together_do_not_wait():
+    steps = {0.01: 'Pulled', 0.02: 'Created', 0.03: 'Started'}
+    timeline = [(second, f'p{n}', reason) for second, reason in steps.items() for n in range(9)]
+    assert write_times(timeline) == [second for second, _, _ in timeline]
+
+
+def test_a_steady_trickle_of_events_never_waits():
+    seconds = [n / 5 for n in range(50)]
+    assert write_times([(second, f'p{second}', 'Started') for second in seconds]) == seconds
+
+
+def test_events_wait_as_long_as_the_load_lasts():
+    times = write_times([*((n / 100, f'p{n}', 'Started') for n in range(300)), (5, 'late', 'Started')])
+    groups = sorted(set(times[9:-1]))
+    assert (len(times), len(groups), times[-1]) == (301, 6, 5), groups
+
+
+def test_the_combined_events_of_a_burst_are_one_write():
+    times = write_times([(n / 100, 'owner', 'SuccessfulCreate') for n in range(BURST)])
+    assert times == [0, 0.01, 0.02, 0.03, 0.04, 0.05, 0.06, 0.07, 0.08, 0.59]
