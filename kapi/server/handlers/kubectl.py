@@ -3,7 +3,10 @@
 Up to 1.35, kubectl gets the deleted object and compares its uid. Then it lists and watches the name, and compares no
 uid. If the object is replaced in between, as a StatefulSet's pod is within milliseconds here, kubectl waits for ever.
 The deleted object has a deletionTimestamp as long as it exists, so that list and watch show only objects with one.
-Source: kubectl pkg/cmd/wait/delete.go.
+
+`kubectl wait --for=delete` gets no such help. It knows no uid in any release, so on every cluster it waits for the
+object that has the name when it looks. That may rightly be an object whose deletion has not begun.
+Source: kubectl pkg/cmd/wait/delete.go and wait.go.
 """
 
 from __future__ import annotations
@@ -19,6 +22,9 @@ def read_options(ctx: Context) -> ListOptions:
     options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins)
     if ctx.headers.get('Kubectl-Command') != 'kubectl delete':
         return options
-    # The list by which the command finds what to delete names no version.
-    is_waiting = ctx.info.verb == 'watch' or options.resource_version == '0'
-    return replace(options, only_terminating=is_waiting)
+    if ctx.info.verb == 'watch':
+        return replace(options, only_terminating=True)
+    if not options.resource_version:  # by this list the command finds what to delete
+        return options
+    # Read the newest state: a cache that has not seen the deletion begin would leave the object out, and end the wait.
+    return replace(options, only_terminating=True, resource_version='', match='')
