@@ -20,6 +20,7 @@ KUBERNETES = ('minutes', 'kube-apiserver')
 SCRIPTS = {
     'chaos': ('-m scripts.chaos_runs', 'chaos_runs.member', ('minutes',)),
     'soak': ('-m scripts.soak_run --nodes 5', 'cluster up', ('minutes',)),
+    'everyday': ('-m scripts.everyday_run describe', 'cluster up', ('minutes',)),
     'twin': ('-m scripts.comparison', '--etcd-servers', KUBERNETES),
     'etcd_clients': ('-m scripts.etcd_clients --only aetcd', '--initial-cluster', ('minutes',)),
     'compatibility': ('scripts/compatibility.py', 'cluster up', ('minutes',)),
