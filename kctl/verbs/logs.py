@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import queue
 import re
 import sys
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any
 
@@ -89,7 +90,7 @@ def command(session: Session, **options: Any) -> int:
         return _follow_all(session, sources, options)
     for pod, container in sources:
         try:
-            _copy(session, pod, container, options, end=b'\n' if len(sources) > 1 else b'')
+            _write(_read(session, pod, container, options, end=b'\n' if len(sources) > 1 else b''))
         except Refused as e:
             if not options['ignore_errors']:
                 raise
@@ -257,8 +258,8 @@ def _containers(pod: Obj, options: dict[str, Any], pods: int) -> list[str]:
     return _container_names(pod) if options['all_containers'] else [default_container(pod, quiet=pods > 1)]
 
 
-def _copy(session: Session, pod: Obj, container: str, options: dict[str, Any], *, end: bytes = b'') -> None:
-    """Copy one log to standard output, line by line as it arrives. `end` completes an unfinished last line."""
+def _read(session: Session, pod: Obj, container: str, options: dict[str, Any], *, end: bytes) -> Iterator[bytes]:
+    """One log, in pieces of whole lines as they arrive. `end` completes an unfinished last line."""
     meta = pod['metadata']
     params = {
         'container': container,
@@ -271,38 +272,47 @@ def _copy(session: Session, pod: Obj, container: str, options: dict[str, Any], *
         'limitBytes': options['limit_bytes'],
     }
     prefix = f'[pod/{meta["name"]}/{container}] '.encode() if options['prefix'] else b''
-    out = sys.stdout.buffer
     rest = bytearray()
     for chunk in session.http.stream(PODS.path(meta['namespace'], meta['name'], 'log'), params):
         lines, newline, unfinished = chunk.rpartition(b'\n')
         if newline:  # whole lines in one write, so that the lines of several pods do not mix
-            out.write(prefix + rest + lines.replace(newline, newline + prefix) + newline)
-            out.flush()
+            yield prefix + rest + lines.replace(newline, newline + prefix) + newline
             rest.clear()
         rest += unfinished
     if rest:
-        out.write(prefix + rest + end)
-        out.flush()
+        yield prefix + rest + end
+
+
+def _write(pieces: Iterable[bytes]) -> None:
+    for piece in pieces:
+        sys.stdout.buffer.write(piece)
+        sys.stdout.buffer.flush()
 
 
 def _follow_all(session: Session, sources: list[tuple[Obj, str]], options: dict[str, Any]) -> int:
-    """Follow all logs at once, each on a thread. The first error is reported when all have ended."""
+    """Follow all logs at once, each on a thread. The errors are reported when all have ended.
+
+    Only the main thread writes, so that a lost output ends the command.
+    """
     failures: list[str] = []
+    pieces: queue.Queue[bytes] = queue.Queue(len(sources))
 
     def run(pod: Obj, container: str) -> None:
         try:
-            _copy(session, pod, container, options, end=b'\n')
+            for piece in _read(session, pod, container, options, end=b'\n'):
+                pieces.put(piece)
         except Refused as e:
             failures.append(e.text())
         except Unreachable as e:
             failures.append(str(e))
+        finally:
+            pieces.put(b'')
 
     session.http.close()
-    threads = [threading.Thread(target=run, args=source, daemon=True) for source in sources]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    for source in sources:
+        threading.Thread(target=run, args=source, daemon=True).start()
+    for _ in sources:  # each thread ends with an empty piece
+        _write(iter(pieces.get, b''))
     for text in failures:
         warn(text)
     return 1 if failures and not options['ignore_errors'] else 0

@@ -18,6 +18,8 @@ from tests.support.waiting import until_sync
 
 ROOT = Path(__file__).parents[2]
 WAIT_S = 110.0
+HEEDING = ('env', '--default-signal=INT,TERM,HUP,QUIT,TSTP')
+"""The prefix of a command that a test signals. A test run in the background or under `nohup` ignores some signals."""
 
 
 class Command:
@@ -29,9 +31,8 @@ class Command:
         self._log = folder / 'output'
         self._mark = uuid.uuid4().hex
         variables = {**os.environ, 'TMPDIR': str(self.temporary), 'KUBELING_TEST_MARK': self._mark, **env}
-        heeding = ['env', '--default-signal=INT,TERM,HUP,QUIT,TSTP']  # a background job inherits some as ignored
         self.process = subprocess.Popen(
-            [*heeding, *argv], cwd=ROOT, env=variables, stdout=output, stderr=output, start_new_session=True
+            [*HEEDING, *argv], cwd=ROOT, env=variables, stdout=output, stderr=output, start_new_session=True
         )
         self._root = psutil.Process(self.process.pid)
         self._seen: set[psutil.Process] = set()

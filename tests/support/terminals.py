@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 
 import psutil
 
+from tests.support.commands import HEEDING
 from tests.support.waiting import until_sync
 
 
@@ -22,7 +23,7 @@ class Window:
         self._is_open = True
         # Bash makes the terminal of its standard input the controlling terminal of its new session.
         self._shell = subprocess.Popen(
-            ['bash', '--norc', '--noediting', '-i'],
+            [*HEEDING, 'bash', '--norc', '--noediting', '-i'],
             env={**environment, 'HISTFILE': ''},
             stdin=terminal,
             stdout=terminal,

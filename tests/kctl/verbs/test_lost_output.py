@@ -1,10 +1,12 @@
 """No command abandons its work because its output is gone, and one that only prints ends with its reader."""
 
+import contextlib
 import json
 import os
 import signal
 import subprocess
 import sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
@@ -12,6 +14,8 @@ from kctl.local.processes import survivors
 from kctl.main import cli
 from kctl.terminal import FINISH, ONLY_PRINT
 from scripts.lab.localcluster import OFFLINE
+from tests.support.commands import HEEDING
+from tests.support.servers import serving
 from tests.support.terminals import Window
 from tests.support.waiting import WITHIN_S, until_sync
 
@@ -77,6 +81,40 @@ def test_a_watch_ends_with_its_reader(kctl):
     assert (done.returncode, done.stderr) == (141, b'')
 
 
+class EndlessLogs(BaseHTTPRequestHandler):
+    """An API server with one pod. Each of its two logs has a line, and stays open until the client leaves."""
+
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        if '/log?' in self.path:
+            self.wfile.write(b'a line\n')
+            with contextlib.suppress(ConnectionResetError):
+                self.rfile.read()
+        elif self.path == '/api':
+            pods = {'resource': 'pods', 'responseKind': {'kind': 'Pod'}, 'scope': 'Namespaced', 'verbs': ['list']}
+            core = {'metadata': {'name': ''}, 'versions': [{'version': 'v1', 'resources': [pods]}]}
+            self.wfile.write(json.dumps({'kind': 'APIGroupDiscoveryList', 'items': [core]}).encode())
+        else:
+            spec = {'containers': [{'name': 'a'}, {'name': 'b'}]}
+            pod = {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec}
+            self.wfile.write(json.dumps({'items': [pod]}).encode())
+
+
+def test_following_several_logs_ends_with_the_reader(tmp_path):
+    server = ThreadingHTTPServer(('127.0.0.1', 0), EndlessLogs)
+    config = {
+        'current-context': 'c',
+        'contexts': [{'name': 'c', 'context': {'cluster': 'c'}}],
+        'clusters': [{'name': 'c', 'cluster': {'server': f'http://127.0.0.1:{server.server_port}'}}],
+    }
+    (tmp_path / 'config').write_text(json.dumps(config))
+    argv = [*KCTL, '--kubeconfig', str(tmp_path / 'config'), 'logs', '-f', '-l', 'app=web', '--all-containers']
+    with serving(server), pipe_without_reader() as out:
+        done = subprocess.run(argv, stdout=out, stderr=subprocess.PIPE, timeout=WITHIN_S, check=False)
+    assert (done.returncode, done.stderr) == (141, b'')
+
+
 def test_apply_finishes_after_its_terminal_has_closed(kctl, tmp_path):
     manifest = tmp_path / 'manifest'
     os.mkfifo(manifest)
@@ -102,7 +140,7 @@ def test_delete_does_not_wait_for_a_finalizer_after_its_terminal_has_closed(kctl
 
 @pytest.mark.parametrize(('prefix', 'code'), [((), 129), (('nohup',), -signal.SIGTERM)])
 def test_a_hangup_interrupts_a_watch_unless_it_is_ignored(kctl, prefix, code):
-    argv = [*prefix, *KCTL, 'get', 'namespaces', '-w']
+    argv = [*HEEDING, *prefix, *KCTL, 'get', 'namespaces', '-w']
     with subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as command:
         assert b'NAME' in command.stdout.readline()
         command.send_signal(signal.SIGHUP)
