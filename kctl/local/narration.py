@@ -27,16 +27,17 @@ class StoreStory:
         self._say = say
         self._answers: dict[str, Answer] = {}
         self._lost: set[str] = set()
+        self._majority_is_lost = False
         self._leader = ''
 
     def answered(self, member: str, answer: Answer) -> None:
-        had_majority = self._has_majority()
         self._answers[member] = answer
         if member in self._lost:
             self._lost.remove(member)
             self._say(f'{member} is back; {self._count()}')
-            if self._has_majority() and not had_majority:
-                self._say('the majority is back, and the cluster serves again')
+        if self._majority_is_lost and self._has_majority():
+            self._majority_is_lost = False
+            self._say('the majority is back, and the cluster serves again')
         is_current = answer.term == max(other.term for other in self._answers.values())
         if answer.leads and is_current and self._has_majority() and member != self._leader:
             self._leader = member
@@ -53,6 +54,7 @@ class StoreStory:
         if member == self._leader or not self._has_majority():
             self._leader = ''
         if had_majority and not self._has_majority():
+            self._majority_is_lost = True
             self._say('the majority is lost: the cluster serves nothing until another member is back')
 
     def _has_majority(self) -> bool:
@@ -96,8 +98,9 @@ class ClusterStory:
         if old is None and not is_pod_ready(new):
             self._starting.add(uid_of(new))
         if _is_disrupted(new):
-            if old is not None and not _is_disrupted(old):
-                self._left[owner['uid']].append(spec_of(new).get('nodeName', ''))
+            has_served = uid_of(new) not in self._starting
+            if has_served and old is not None and not _is_disrupted(old):
+                self._left[owner['uid']].append(spec_of(new)['nodeName'])
         elif is_pod_ready(new) and (old is None or uid_of(new) in self._starting):
             self._starting.discard(uid_of(new))
             self._arrived(new, owner)

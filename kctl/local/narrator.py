@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from functools import partial
 from typing import NoReturn
 
@@ -54,18 +55,13 @@ async def _follow_member(layout: Layout, n: int, story: StoreStory, env: Env) ->
     name = name_of('store', n)
     tls = Plan(layout, env).store_identity().client
     while True:
-        if process := running(layout, name, env):
-            async with StoreClient([layout.address('store', n)], env, tls=tls, deadline_s=SILENCE_S) as client:
-                while process == running(layout, name, env) and (answer := await _ask(client)):
-                    story.answered(name, answer)
-                    await asyncio.sleep(LOOK_S)
+        process = running(layout, name, env)
+        if process:
+            with contextlib.suppress(StoreError):  # which is reported as the loss of the member
+                async with StoreClient([layout.address('store', n)], env, tls=tls, deadline_s=SILENCE_S) as client:
+                    while process == running(layout, name, env):
+                        status = await client.status()
+                        story.answered(name, Answer(status['term'], leads=status['leader'] == status['member']))
+                        await asyncio.sleep(LOOK_S)
         story.failed(name)
         await asyncio.sleep(LOOK_S)
-
-
-async def _ask(client: StoreClient) -> Answer | None:
-    try:
-        status = await client.status()
-    except StoreError:
-        return None
-    return Answer(status['term'], leads=status['leader'] == status['member'])

@@ -73,6 +73,15 @@ def test_the_loss_and_the_return_of_the_majority_are_reported(store, lines):
     ]
 
 
+def test_a_member_that_starts_for_the_first_time_brings_the_majority_back(lines):
+    story = StoreStory(3, lines.append)
+    story.answered('store-1', FOLLOWS)
+    story.answered('store-2', FOLLOWS)
+    story.failed('store-2')
+    story.answered('store-3', FOLLOWS)
+    assert lines[2:] == ['the majority is back, and the cluster serves again']
+
+
 def test_a_new_leader_of_the_controllers_is_reported_and_a_renewal_is_not(lines):
     story = ClusterStory(lines.append)
     for holder in ('manager-1_a', 'manager-1_a', '', 'manager-3_b'):
@@ -99,3 +108,24 @@ def test_a_pod_that_is_added_or_ready_again_or_bound_to_its_node_has_not_moved(l
     start(story, 'daemon', 'node-3', kind='DaemonSet')
     story.report_moves()
     assert lines == []
+
+
+def test_a_replacement_that_is_evicted_before_it_is_ready_is_no_further_move(lines):
+    story = ClusterStory(lines.append)
+    evict(story, 'a', 'node-1')
+    story.pod_changed(None, pod('b', 'node-2'))
+    story.pod_changed(pod('b', 'node-2'), pod('b', 'node-2', 'DisruptionTarget'))
+    start(story, 'c', 'node-3')
+    start(story, 'added', 'node-3')
+    story.report_moves()
+    assert lines == ['1 pod of web moved from node-1 to node-3']
+
+
+def test_a_node_gives_a_line_only_when_its_readiness_changes(lines):
+    story = ClusterStory(lines.append)
+    old = None
+    for status in ('True', 'True', 'False', 'Unknown', 'True'):
+        new = {'metadata': {'name': 'node-1'}, 'status': {'conditions': [{'type': 'Ready', 'status': status}]}}
+        story.node_changed(old, new)
+        old = new
+    assert lines == ['node-1 is not Ready', 'node-1 is Ready']
