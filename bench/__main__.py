@@ -128,7 +128,7 @@ def measure(name: str, title: str, settings: Settings) -> None:
             store.show(results, settings, console)
         if guard.stopped():
             finished = sum(not result.partial for result in results)
-            console.print(f'partial: cases of {name} that were finished: {finished}')
+            console.print(f'partial: {name} has finished {finished} of its cases')
 
     try:
         with guard.on_stop(show), progress.shown():

@@ -24,6 +24,7 @@ import uvloop
 from bench.drivers import OPEN, Driver, Endpoints, etcd_leader
 from bench.figures import Figures, emit, reporting
 from bench.shapes import Case
+from bench.tables import singular
 from kcore import tasks
 from kcore.env import Env
 from kcore.network.grpc.status import GrpcError
@@ -82,7 +83,8 @@ class Settings:
 
     def step(self, case: str, run: int) -> None:
         """Tell the progress bar that a run begins."""
-        progress.step(f'{case}, run {run + 1} of {self.runs}' if self.runs > 1 else case)
+        label = singular(case)
+        progress.step(f'{label}, run {run + 1} of {self.runs}' if self.runs > 1 else label)
 
     def runs_of(self, case: str) -> Iterator[int]:
         """The numbers of the runs. Each is a step of the progress bar."""

@@ -18,7 +18,7 @@ def breaking(seconds: float, stop: Callable[[], object] = lambda: None) -> Itera
     """The block inflicts faults for `seconds`, and judges. A signal calls `stop`, and sets `guard.stopped()`."""
 
     def announce() -> None:
-        print('chaos: stopping the faults, to judge the run so far; Ctrl-C ends it at once', file=sys.stderr)
+        print('chaos: stopping the faults, to judge the run so far; Ctrl-C again ends it now', file=sys.stderr)
         stop()
 
     progress.restart(steady=True)

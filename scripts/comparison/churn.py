@@ -121,10 +121,10 @@ async def _churn(sides: Sequence[Side], chosen: Sequence[play.Scenario], seconds
             scenario = chosen[number % len(chosen)]
             there, here = await asyncio.gather(*(_play(cluster, scenario, f'twin-{number:03}') for cluster in clusters))
             tally.played += 1
-            if there or here:
-                tally.stalled[
-                    scenario.name, ('on either' if here else 'there') if there else 'here', here or there
-                ] += 1
+            if here:
+                tally.stalled[scenario.name, 'on either' if there else 'here', here] += 1
+            elif there:
+                tally.stalled[scenario.name, 'there', there] += 1
 
     async with contextlib.AsyncExitStack() as stack:
         clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]

@@ -39,6 +39,7 @@ from typing import NoReturn
 import psutil
 
 from kcore import output
+from kcore.terminal import SIGNALLED
 from kctl.local.processes import call_oneself
 from knode.node.linux import host
 from scripts.lab import leftovers
@@ -90,7 +91,7 @@ def begin(name: str) -> Path:
     if os.getppid() != command.pid:  # it died before the kernel was asked
         os.kill(os.getpid(), AT_ONCE)
     if script := os.fork():
-        _keep(name, script, directory)
+        _keep(name, command.pid, script, directory)
     os.setpgid(0, 0)
     os.environ['TMPDIR'] = tempfile.tempdir = str(directory)
     _handle_stops()
@@ -140,16 +141,17 @@ def _relay(keeper: int) -> int:
     return code
 
 
-def _keep(name: str, script: int, directory: Path) -> NoReturn:
+def _keep(name: str, command: int, script: int, directory: Path) -> NoReturn:
     """In the keeper: wait for the end of the script, and remove what it has left."""
-    call_oneself('keeper', directory)  # whoever kills the script by its name then spares this process
+    call_oneself('keeper', directory)  # a `pkill -f` with the script's name then spares this process
     code, stop = _supervise(script)
     is_clean = leftovers.remove(name, directory)
     if stop is None:
         _exit(code or int(not is_clean))
     result = 'the result is partial' if code is not None else 'there is no result'
-    print(f'{name}: stopped by {stop.name}, so {result}.', file=sys.stderr)
-    _exit(128 + stop)
+    cause = f'stopped by {stop.name}' if os.getppid() == command else 'the command was killed'
+    print(f'{name}: {cause}, so {result}.', file=sys.stderr)
+    _exit(SIGNALLED + stop)
 
 
 def _supervise(script: int) -> tuple[int | None, signal.Signals | None]:
@@ -190,7 +192,7 @@ def _reap(child: int) -> int | None:
             return None
         if pid == child:
             code = os.waitstatus_to_exitcode(status)
-            return code if code >= 0 else 128 - code
+            return code if code >= 0 else SIGNALLED - code
 
 
 def _handle_stops() -> None:
@@ -222,7 +224,7 @@ def _stop(number: int, _frame: FrameType | None) -> None:
             step()
         except Exception:  # the other steps are still due
             traceback.print_exc()
-    _exit(128 + number)
+    _exit(SIGNALLED + number)
 
 
 def _fail_if_output_was_lost(name: str) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 import psutil
 
 from kcore.env import Env
+from knode.images.layers.removal import remove_tree
 
 KILL_S = 60.0
 """The longest wait for killed processes. One may hang in the kernel, or belong to another user."""
@@ -28,7 +29,9 @@ def remove(name: str, directory: Path, spared: Collection[psutil.Process] = ()) 
     if survivors := _kill_descendants(spared):
         print(f'{name}: these processes do not end: {", ".join(str(one.pid) for one in survivors)}', file=sys.stderr)
     try:
-        _remove_files(directory)
+        for node in _nodes(directory):
+            _discard(node)
+        remove_tree(directory)
     except OSError as error:
         print(f'{name}: {error}', file=sys.stderr)
         return False
@@ -57,27 +60,21 @@ def _kill_descendants(spared: Collection[psutil.Process]) -> list[psutil.Process
     return children
 
 
-def _remove_files(directory: Path) -> None:
-    """Raises OSError."""
-    with contextlib.suppress(FileNotFoundError):
-        if not any(directory.iterdir()):
-            directory.rmdir()
-    if not directory.exists():
-        return
-    # Most scripts leave nothing, and need not pay for these imports.
-    from knode.images.layers.removal import remove_tree  # noqa: PLC0415
+def _discard(node: Path) -> None:
+    """Remove what a node keeps outside its directory. Most scripts have no node, and need not pay for these imports."""
     from knode.pods import memory_volumes  # noqa: PLC0415
     from knode.runtime import cgroups  # noqa: PLC0415
 
-    for node in _nodes(directory):
-        memory_volumes.discard(node)
-        cgroups.discard(Env.real(), node)
-    remove_tree(directory)
+    memory_volumes.discard(node)
+    cgroups.discard(Env.real(), node)
 
 
 def _nodes(directory: Path) -> Iterator[Path]:
     """The data directories of nodes. Their own contents are not searched, because pods have written those."""
     for parent, folders, _ in os.walk(directory):
-        yield from (Path(parent, folder) for folder in folders if folder.startswith('node-'))
-        is_deepest = len(Path(parent).relative_to(directory).parts) >= NODE_DEPTH
-        folders[:] = [] if is_deepest else [folder for folder in folders if not folder.startswith('node-')]
+        nodes = {folder for folder in folders if folder.startswith('node-')}
+        yield from (Path(parent, node) for node in nodes)
+        if len(Path(parent).relative_to(directory).parts) < NODE_DEPTH:
+            folders[:] = set(folders) - nodes
+        else:
+            folders.clear()

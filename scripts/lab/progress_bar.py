@@ -8,6 +8,7 @@ import sys
 import time
 
 from rich.console import RenderableType
+from rich.constrain import Constrain
 from rich.live import Live
 from rich.progress_bar import ProgressBar
 from rich.table import Column, Table
@@ -18,12 +19,15 @@ from scripts.lab import terminal
 from scripts.lab.progress import MARK, Step
 
 BAR_WIDTH = 20
+ECHO_WIDTH = 4
+"""Room behind the bar for the terminal's echo of Ctrl-C. In a full line it would wrap, and the bar would stay."""
 
 
 class Bar:
     """One line: the present step, the share of the time that has passed, and the time left."""
 
-    def __init__(self) -> None:
+    def __init__(self, width: int) -> None:
+        self._width = width
         self._step = Step('starting', 0.0, 0.0)
         self._began = self._step_began = time.monotonic()
 
@@ -41,7 +45,7 @@ class Bar:
             line.add_row(Text(self._step.label), bar, f'about {_clock(left_s)} left')
         else:
             line.add_row(Text(self._step.label), ProgressBar(None, width=BAR_WIDTH), f'{_clock(passed_s)} so far')
-        return line
+        return Constrain(line, self._width)
 
 
 def _clock(seconds: float) -> str:
@@ -52,15 +56,16 @@ def _clock(seconds: float) -> str:
 def main() -> None:
     output.outlive_readers()
     console = terminal.console(sys.stdout)
-    bar = Bar()
-    with Live(bar, console=console, transient=True, refresh_per_second=2):
-        console.show_cursor()  # after SIGKILL nobody would bring it back
+    bar = Bar(console.width - ECHO_WIDTH)
+    with Live(bar, console=console, transient=True, refresh_per_second=2) as live:
+        console.show_cursor()  # after SIGKILL it would stay hidden
         for line in sys.stdin.buffer:
             text, mark, message = line.decode(errors='replace').rstrip('\n').partition(MARK)
             if text or not mark:
                 console.print(Text.from_ansi(text), soft_wrap=True)
             if message:
                 bar.show(Step(**json.loads(message)))
+                live.refresh()
             elif mark:
                 break
 

@@ -66,7 +66,7 @@ def test_nonsense_is_refused_with_the_limit(arguments, complaint, monkeypatch, c
 def test_a_terminal_gets_the_time_left_and_a_table_without_json(tmp_path):
     screen, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (40, 200))
-    arguments = ['-m', 'bench', 'watch', '--watchers', '2', '20', '--seconds', '1']
+    arguments = ['-m', 'bench', 'watch', '--watchers', '20', '--seconds', '0.2']
     raw = b''
     with started(arguments, tmp_path, env={'TERM': 'xterm'}, output=terminal) as command:
         os.close(terminal)
@@ -80,6 +80,8 @@ def test_a_terminal_gets_the_time_left_and_a_table_without_json(tmp_path):
     assert re.search(r'events/s +p50 ms +p99 ms', text), text
     assert re.search(r'20 watchers, 16 writers +[\d,]+ +[\d.,]+ +[\d.,]+', text), text
     assert '{' not in text
+    bars = [line for line in text.splitlines() if ' left' in line]
+    assert max(map(len, bars)) + len('^C') <= 100, text
     assert max(map(len, text.splitlines())) <= 100, text
 
 
@@ -91,24 +93,29 @@ def contents(endpoints) -> dict[bytes, int]:
     return asyncio.run(read())
 
 
+@pytest.fixture(scope='module')
+def store():
+    with kstore(1) as running:
+        yield running
+
+
 @pytest.mark.e2e
 @pytest.mark.needs('minutes')
 @pytest.mark.parametrize('protocol', ['native', 'etcd'])
 @pytest.mark.parametrize('ending', ['by itself', 'SIGTERM'])
-def test_a_running_store_has_its_earlier_contents_afterwards(protocol, ending, tmp_path):
-    with kstore(1) as store:
-        before = contents(store.endpoints)
-        [(host, port)] = store.endpoints
-        seconds = '60' if ending == 'SIGTERM' else '0.2'
-        arguments = f'-m bench watch --endpoints {host}:{port} --protocol {protocol} --watchers 3 --seconds {seconds}'
-        with started(arguments.split(), tmp_path) as command:
-            if ending == 'SIGTERM':
-                during = until_sync(lambda: contents(store.endpoints), lambda found: found != before, every_s=0.1)
-                [key] = during.keys() - before.keys()
-                assert key.startswith(b'/kubeling-bench-')
-                command.signal_group(signal.SIGTERM)
-            command.assert_nothing_is_left()
-        assert contents(store.endpoints) == before
+def test_a_running_store_has_its_earlier_contents_afterwards(store, protocol, ending, tmp_path):
+    before = contents(store.endpoints)
+    [(host, port)] = store.endpoints
+    seconds = '60' if ending == 'SIGTERM' else '0.2'
+    arguments = f'-m bench watch --endpoints {host}:{port} --protocol {protocol} --watchers 3 --seconds {seconds}'
+    with started(arguments.split(), tmp_path) as command:
+        if ending == 'SIGTERM':
+            during = until_sync(lambda: contents(store.endpoints), lambda found: found != before, every_s=0.1)
+            [key] = during.keys() - before.keys()
+            assert key.startswith(b'/kubeling-bench-')
+            command.signal_group(signal.SIGTERM)
+        command.assert_nothing_is_left()
+    assert contents(store.endpoints) == before
     assert 'Traceback' not in command.output()
     if ending == 'by itself':
         assert json.loads(command.output().splitlines()[0])['metric'] == 'events_per_s', command.output()

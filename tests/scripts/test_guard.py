@@ -70,14 +70,21 @@ def test_a_signal_to_a_script_leaves_no_process_and_no_file(arguments, server, n
     assert 'Traceback' not in command.output()
 
 
-@pytest.mark.parametrize('number', [signal.SIGTERM, signal.SIGKILL], ids=lambda number: number.name)
-def test_a_paused_daemon_ends_with_the_command(number, tmp_path):
+@pytest.mark.parametrize(
+    ('number', 'last_words'),
+    [
+        (signal.SIGTERM, 'result so far\nscript: stopped by SIGTERM, so the result is partial.'),
+        (signal.SIGKILL, 'script: the command was killed, so there is no result.'),
+    ],
+    ids=['SIGTERM', 'SIGKILL'],
+)
+def test_a_paused_daemon_ends_with_the_command(number, last_words, tmp_path):
     with started(['-c', WAITING], tmp_path) as command:
         command.wait_for('ready')
         command.wait_for_process('sleep 1001').suspend()
         command.process.send_signal(number)
         command.assert_nothing_is_left()
-    assert ('result so far' in command.output()) == (number != signal.SIGKILL), command.output()
+    assert command.output() == f'ready\n{last_words}\n'
 
 
 @pytest.mark.parametrize('victim', ['keeper', 'script'])
@@ -114,8 +121,8 @@ def test_a_script_under_nohup_outlives_its_terminal_and_ctrl_z_pauses_it(tmp_pat
 
 
 def test_another_ctrl_c_ends_a_script_that_does_not_wind_down(tmp_path):
-    work = "with guard.winding_down(list): print('ready', flush=True); subprocess.run(['sleep', '1002'])"
-    with started(['-c', SCRIPT.format(work=f'exec({work!r})')], tmp_path) as command:
+    work = "with guard.winding_down(lambda: None): print('ready', flush=True); subprocess.run(['sleep', '1002'])"
+    with started(['-c', SCRIPT.format(work=work)], tmp_path) as command:
         command.wait_for('ready')
         command.descendants()
         until_sync(lambda: command.process.send_signal(signal.SIGINT) or command.process.poll(), every_s=0.2)
