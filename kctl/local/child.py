@@ -1,17 +1,19 @@
-"""Turns a fork of the supervisor into a component."""
+"""Forks the supervisor, and turns the child into a component."""
 
 from __future__ import annotations
 
 import os
 import signal
 import sys
-from collections.abc import Iterable
+import traceback
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from kcore import process
 from kctl.local.components import Component
 from kctl.local.layout import Layout
 from kctl.local.logs import STDERR, LogFile
+from kctl.local.processes import call_oneself, die_with_parent
 from kctl.local.warm import Warm
 from knode.node.linux.host import close_all_but
 
@@ -19,13 +21,38 @@ STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The signals at which the supervisor stops all components in order."""
 
 
-def detach(*kept: int) -> None:
-    """In the forked child: drop the supervisor's session and signal handlers, and its descriptors except `kept`."""
-    os.setsid()
+def fork(name: str, data: Path, main: Callable[[], int]) -> int:
+    """Run `main` in a child without the supervisor's signal handlers, and return the child's id.
+
+    The child gets SIGTERM when this process dies. `ps` shows its name and the data directory.
+    """
+    parent = os.getpid()
+    signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # in the child, our handler would swallow them
+    pid = os.fork()
+    if pid == 0:
+        try:
+            die_with_parent(parent)
+            call_oneself(name, data)
+            _reset_signals()
+            os._exit(main())
+        except Exception:
+            traceback.print_exc()
+        finally:  # the child must not unwind into the supervisor's clean-up
+            os._exit(1)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+    return pid
+
+
+def _reset_signals() -> None:
     signal.set_wakeup_fd(-1)
     for number in (*STOP_SIGNALS, signal.SIGCHLD, signal.SIGIO):
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
+
+def detach(*kept: int) -> None:
+    """In the forked child: leave the supervisor's session, and close its descriptors except `kept`."""
+    os.setsid()
     close_all_but(*kept)
 
 

@@ -16,7 +16,7 @@ import psutil
 
 from kcore.contracts import simulation
 from kcore.env import Env
-from kctl.local import claims, clusters, configfile, intact, network
+from kctl.local import claims, clusters, configfile, hints, intact, network
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, everyone
 from kctl.local.images import parse_sources
@@ -208,6 +208,8 @@ def _port_trouble(layout: Layout, component: Component, address: tuple[str, int]
     remedy = 'stop that program first' if layout.has_peers else 'name other ports with --port-base'
     if component.role == 'registry':
         remedy = 'name another port with --registry-port'
+    if layout.in_terminals and address == layout.common_api and component.number > 1:
+        remedy = f'if terminal 1 runs an earlier release, restart it first, or else {remedy}'
     return f'{component.name} needs {join(address)}, which is taken{holder}; {remedy}.'
 
 
@@ -226,10 +228,12 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
     The caller holds the lock until it has claimed what is found free here.
     """
     active = clusters.of(layout, env)
-    mine = SUPERVISOR if machine is None else f'server-{machine}'
     for name, process in active.items():
-        if machine is None or name in (mine, SUPERVISOR):
-            raise ClusterError(f'{name} of {layout.data} already runs (process {process.pid}); stop it first.')
+        conflict = f'{name} of {layout.data} already runs (process {process.pid})'
+        if machine is None or name == SUPERVISOR:
+            raise ClusterError(f'{conflict}; stop it first, with `{hints.cluster(layout, "down")}`.')
+        if name == f'server-{machine}':
+            raise ClusterError(f'{conflict}; give each terminal its own number: 1, 2 or 3.')
     intact.require_majority(layout, env)
     network.require_namespaces(layout)
     plan = Plan(layout, env)

@@ -13,20 +13,22 @@ import os
 import select
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local import claims, clusters, places
+from kcore.features.choice import Wish
+from kctl.local import claims, clusters, places, release, terminal_supervisor
 from kctl.local.cluster import prepare
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component
+from kctl.local.down import finish_stop
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
 from kctl.local.processes import call_oneself, redirect
 from kctl.local.progress import Progress
 from kctl.local.single_supervisor import SingleSupervisor
 from kctl.local.supervisor import Supervisor
-from kctl.local.terminal_supervisor import TerminalSupervisor
 from kctl.local.upkeep import LocalUpkeep, Report
 from knode.node.linux.host import close_all_but
 
@@ -34,15 +36,25 @@ KEPT = b'.'
 """The message with which the launcher lets the cluster go on without it."""
 
 
-def supervise(layout: Layout, machine: int, env: Env, report: Report) -> None:
-    """Supervise one machine of several until a stop signal arrives. Raises ClusterError."""
+def supervise(shape: Callable[[], Layout], wish: Wish, machine: int, env: Env) -> None:
+    """Supervise one machine of three in this terminal until a stop signal arrives. Raises ClusterError.
+
+    shape: gives the layout, from the command line and from what the data directory holds at that moment.
+    """
+    say = partial(terminal_supervisor.say, env)
+    layout = shape()
+    release.checked(layout, wish, env, new=Layout.load(layout.data, env) is None)
+    finish_stop(layout.data, env, say)
     with contextlib.ExitStack() as locked:
-        locked.enter_context(exclusive(layout, env))
-        if (Layout.load(layout.data, env) or layout).storage != layout.storage:
-            raise ClusterError('the store was moved while this command waited; run it again.')
+        locked.enter_context(exclusive(layout, env, say))
+        layout = shape()  # another terminal may have created the cluster meanwhile
+        if wish:  # else the wish of another terminal stands
+            release.leave(layout, wish, env, new=Layout.load(layout.data, env) is None)
         locked.enter_context(claims.turn())
         layout = places.choose(layout, env, movable=False)
         components = prepare(layout, env, machine)
+        terminal_supervisor.greet(layout, machine)
+        report = partial(terminal_supervisor.report, env)
         _supervise(layout, f'server-{machine}', components, env, report, claimed=locked.close, machine=machine)
 
 
@@ -60,7 +72,7 @@ def _supervise(
 
 def _kind_of_supervisor(layout: Layout) -> type[Supervisor]:
     if layout.in_terminals:
-        return TerminalSupervisor
+        return terminal_supervisor.TerminalSupervisor
     return SingleSupervisor if layout.single_process else Supervisor
 
 

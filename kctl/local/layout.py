@@ -290,6 +290,14 @@ class Layout:
             addresses.append(self.common_api)
         return [f'https://{join(address)}' for address in dict.fromkeys(addresses)]
 
+    def user_urls(self) -> list[str]:
+        """The servers of a user's kubeconfig. In terminals, the common address takes the place of the first."""
+        urls = self.api_urls()
+        if self.in_terminals:
+            common = urls.pop()
+            return [common, *urls[1:]]
+        return urls
+
     def log(self, component: str) -> Path:
         return self.data / 'logs' / f'{component}.log'
 

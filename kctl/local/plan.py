@@ -43,12 +43,6 @@ SHUTDOWN_GRACE_S = 5.0
 """The grace period of a stopped machine's pods. With the agent's final reports it is less than the supervisor's."""
 
 
-def _urls_for_people(layout: Layout) -> list[str]:
-    """The servers of a person's kubeconfig. In terminals, the common address takes the place of the first."""
-    urls = layout.api_urls()
-    return [urls[-1], *urls[1:-1]] if layout.in_terminals else urls
-
-
 def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
     """The flags of an API server that shares a port with others.
 
@@ -384,7 +378,7 @@ class Plan:
         return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
     def _admin_urls(self) -> list[str]:
-        return _urls_for_people(self._layout)
+        return self._layout.user_urls()
 
     def personal_kubeconfig(self, user: str) -> bytes:
         """An administrator's kubeconfig, with a new certificate that is not tied to any server."""

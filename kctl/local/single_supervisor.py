@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kctl.local import single_process
-from kctl.local.child import leave_supervisor
+from kctl.local.child import fork, leave_supervisor
 from kctl.local.components import SHARED_PROCESS, Component
 from kctl.local.supervisor import Child, Supervisor
 
@@ -44,7 +44,7 @@ class SingleSupervisor(Supervisor):
             return single_process.main(self.layout, self.components, theirs, log)
 
         with theirs:
-            pid = self._fork(SHARED_PROCESS, become)
+            pid = fork(SHARED_PROCESS, self.layout.data, become)
         self._selector.register(ours, selectors.EVENT_READ, lambda: None)  # `_reap` reads it
         return Shared(pid, ours)
 

@@ -160,7 +160,7 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
     elif who in LEASE_OF:
         target = await lease_holder(layout, LEASE_OF[who], env)
     if target is None:
-        raise ClusterError(f'nobody is {who} at the moment.')
+        raise ClusterError(f'no component is {who} at the moment.')
     process = running(layout, target, env)
     if process is None:
         names = ', '.join(c.name for c in everyone(layout))

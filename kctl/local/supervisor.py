@@ -14,7 +14,6 @@ import contextlib
 import os
 import selectors
 import signal
-import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -23,11 +22,11 @@ from pathlib import Path
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kctl.local import intact, pause
-from kctl.local.child import STOP_SIGNALS, become
+from kctl.local.child import STOP_SIGNALS, become, fork
 from kctl.local.components import START_STAGES, STOP_ORDER, Component
 from kctl.local.layout import Layout, Role
 from kctl.local.logs import last_error
-from kctl.local.processes import STOPPING, call_oneself, die_with_parent, identity, name_oneself
+from kctl.local.processes import STOPPING, identity, name_oneself
 from kctl.local.runs import Recorder
 from kctl.local.stopping import STOP_GRACE_S
 from kctl.local.upkeep import Report, Upkeep
@@ -141,7 +140,10 @@ class Supervisor:
 
         wakeup, feed = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(feed, warn_on_full_buffer=False)
-        before = {n: signal.signal(n, stop) for n in STOP_SIGNALS}
+        heeded = set(STOP_SIGNALS)
+        if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # as under `nohup`
+            heeded.remove(signal.SIGHUP)
+        before = {n: signal.signal(n, stop) for n in heeded}
         for number in (signal.SIGCHLD, signal.SIGIO):
             before[number] = signal.signal(number, lambda number, frame: None)
         before[signal.SIGIO] = signal.SIG_IGN  # the directory stays watched, and by default this signal kills
@@ -194,23 +196,8 @@ class Supervisor:
 
     def _launch(self, component: Component, ready: int) -> int:
         """Start a component, and return the id of its process."""
-        return self._fork(component.name, partial(become, component, self._warm, self.layout, ready, self.kept))
-
-    def _fork(self, name: str, main: Callable[[], int]) -> int:
-        parent = os.getpid()
-        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # in the child, our handler would swallow them
-        pid = os.fork()
-        if pid == 0:
-            try:
-                die_with_parent(parent)
-                call_oneself(name, self.layout.data)
-                os._exit(main())
-            except Exception:
-                traceback.print_exc()
-            finally:  # the child must not unwind into the supervisor's clean-up
-                os._exit(1)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
-        return pid
+        main = partial(become, component, self._warm, self.layout, ready, self.kept)
+        return fork(component.name, self.layout.data, main)
 
     def _remember(self, child: Child) -> None:
         """Write the child's pid file, so that another `kctl` can tell it from a later process with the same number."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import traceback
 
 from kclient.api import Client
 from kclient.errors import ClientError
@@ -16,8 +15,8 @@ from kcore.meta.times import parse_time
 from kctl.api.jointokens import TTLS
 from kctl.durations import seconds
 from kctl.local import hints
+from kctl.local.child import fork
 from kctl.local.layout import ClusterError, MachineLayout, join
-from kctl.local.processes import die_with_parent
 from kctl.machines import overview, tokens
 from kctl.machines.plan import api_client
 from kctl.machines.roster import KEYS_ANNOTATION, Roster
@@ -36,18 +35,17 @@ def say(text: str) -> None:
 def start(layout: MachineLayout, env: Env) -> None:
     """Print the start-up progress from a child process, because the supervisor has no event loop."""
     say(f'✓ {layout.machine} at {layout.ip}; data and logs are in {layout.data}')
-    parent, greeting = os.getpid(), Greeting(layout, env)
-    if os.fork() == 0:
+    greeting = Greeting(layout, env)
+
+    def greet() -> int:
+        close_all_but()
         try:
-            die_with_parent(parent)
-            close_all_but()
             asyncio.run(greeting.run())
         except (ClusterError, ClientError) as e:
             say(f'! {e}')
-        except Exception:
-            traceback.print_exc()
-        finally:
-            os._exit(0)
+        return 0
+
+    fork('greeting', layout.data, greet)
 
 
 class Greeting:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -228,23 +228,13 @@ def _start(
 def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> None:
     """Run a third of a cluster on this machine in this terminal. For separate machines, see `kctl server`."""
     with imports.quickly():
-        from kctl.local import cluster, hints, launch  # noqa: PLC0415 — `kctl version` must not pay for it
+        from kctl.local import cluster, launch  # noqa: PLC0415 — `kctl version` must not pay for it
 
     env = Env.real()
     wish = release.take_wish(more)
-    layout = cluster.shape(data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, **more)
-    if wish:  # else the wish of another terminal stands
-        release.leave(layout, wish, env, new=Layout.load(layout.data, env) is None)
-
-    def report(what: str, component: str, detail: str) -> None:
-        sentence = ' '.join(word for word in (component, what, detail) if word)
-        print(f'{env.clock.wall().astimezone():%H:%M:%S}  {sentence}', flush=True)
-
-    print(f'Machine {machine} of 3. The cluster serves as soon as two of them run; Ctrl-C stops this one.')
-    print('All three run on this computer, in one data directory. For separate computers, use `kctl server`.')
-    print(f'  export KUBECONFIG={hints.shown(layout.kubeconfig)}')
-    print(f'  kubectl get nodes    # asks any machine; --context kubeling-{machine} asks this one\n', flush=True)
-    launch.supervise(layout, machine, env, report)
+    data = data_dir.resolve()
+    shape = partial(cluster.shape, data, env, stores=3, nodes=None, port_base=port_base, machines=3, **more)
+    launch.supervise(shape, wish, machine, env)
 
 
 @command.command()

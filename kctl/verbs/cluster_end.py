@@ -33,7 +33,7 @@ def list_() -> None:
         age = env.clock.wall().timestamp() - one.process.create_time()
         name = layout.context if one.name == clusters.SUPERVISOR else f'{layout.context} ({one.name})'
         where = f'{one.data} (deleted)' if one.deleted else str(one.data)
-        rows.append((name, layout.api_urls()[0], str(one.process.pid), human_duration(age), where))
+        rows.append((name, layout.user_urls()[0], str(one.process.pid), human_duration(age), where))
     if rows:
         print(aligned([('NAME', 'SERVER', 'PID', 'AGE', 'DATA'), *sorted(rows)]))
     else:

@@ -1,4 +1,9 @@
-"""The cluster in three terminals: close any one and the other two carry on."""
+"""The cluster in three terminals: close any one and the other two carry on.
+
+This measures twenty tries, each on a new cluster, and prints their seconds:
+
+    KUBELING_TEST_CLOSINGS=20 python -m pytest --full -s -k any_terminal THIS_FILE
+"""
 
 from __future__ import annotations
 
@@ -6,9 +11,13 @@ import asyncio
 import base64
 import contextlib
 import json
+import os
+import re
+import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import psutil
@@ -20,15 +29,29 @@ from kclient.kubeconfig import load
 from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS
-from kcore.meta.objects import is_pod_ready
-from kctl.local import pods
-from kctl.local.processes import survivors
+from kcore.meta.objects import condition_is, is_pod_ready, name_of
+from kctl.api.http import Http
+from kctl.local.layout import Layout
+from kctl.local.processes import STOPPING, running, survivors
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.hush import hushed, leaks
 from tests.support.terminals import Window
 from tests.support.waiting import WITHIN_S, until_sync
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
+
+ALL = (1, 2, 3)
+REPLICAS = 6
+CTRL_C = '\x03'
+TRIES = int(os.environ.get('KUBELING_TEST_CLOSINGS', '0'))
+CLOSINGS = [(ALL[n % len(ALL)],) for n in range(TRIES)] or [ALL]
+"""For each new cluster, the terminals that are closed in turn."""
+STATIC_POD = {
+    'apiVersion': 'v1',
+    'kind': 'Pod',
+    'metadata': {'name': 'static'},
+    'spec': {'hostNetwork': True, 'containers': [{'name': 'main', 'image': 'pause'}]},
+}
 
 
 class Machines:
@@ -39,77 +62,178 @@ class Machines:
         self.windows: dict[int, Window] = {}
 
     def start(self, *numbers: int) -> None:
-        where = ('--data-dir', str(self.cluster.data), '--port-base', str(self.cluster.port_base))
         for n in numbers:
             self.windows[n] = Window(self.cluster.environment)
-            self.windows[n].run([sys.executable, '-m', 'kctl', 'cluster', 'server', str(n), *where])
+            self.windows[n].run(server(self.cluster, n))
         for n in numbers:
-            self.windows[n].shows(f'api-{n} ready', f'node-{n} ready', f'manager-{n} ready', 'leads the store')
+            self.windows[n].shows(f'api-{n} ready', f'node-{n} ready', f'manager-{n} ready')
+            self.windows[n].shows('leads the store', 'leads the controllers')
 
-    def ready_pods(self) -> list[str]:
-        """The nodes of the pods that are Ready."""
-        found = json.loads(self.cluster.kubectl('get', 'pods', '-o', 'json').stdout)['items']
-        return [pod['spec']['nodeName'] for pod in found if is_pod_ready(pod)]
+    def api(self, n: int) -> contextlib.closing[Http]:
+        """A connection to the API server of one terminal. Polling through it costs much less than through kubectl."""
+        config = load(self.cluster.data / 'kubeconfig', Env.real(), context=f'kubeling-{n}')
+        return contextlib.closing(Http(config, ()))
 
-    def shims(self) -> list[psutil.Process]:
-        return list(pods.running(self.cluster.data, ('node-1', 'node-2', 'node-3'), Env.real()))
+    def run_pods(self) -> None:
+        """Have REPLICAS pods Ready, spread over all nodes."""
+        with self.api(1) as api:
+            until_sync(lambda: open_nodes(api), lambda nodes: len(nodes) == len(ALL), every_s=0.1)
+            self.cluster.kubectl('apply', '-f', str(ROOT / 'examples' / 'hello.yaml'))
+            self.cluster.kubectl('scale', 'deployment', 'hello', f'--replicas={REPLICAS}')
+            until_sync(lambda: ready_pods(api), lambda nodes: len(nodes) == REPLICAS, every_s=0.1)
+
+
+def server(cluster: LocalCluster, n: int) -> list[str]:
+    where = ('--data-dir', str(cluster.data), '--port-base', str(cluster.port_base))
+    return [sys.executable, '-m', 'kctl', 'cluster', 'server', str(n), *where]
+
+
+def all_processes(cluster: LocalCluster) -> list[psutil.Process]:
+    """The cluster's processes and their descendants, which need not name its directory."""
+    found = cluster.processes()
+    for process in list(found):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            found += process.children(recursive=True)
+    return found
+
+
+def open_nodes(api: Http) -> list[str]:
+    """The nodes that take pods."""
+    nodes = api.get('/api/v1/nodes')['items']
+    return [name_of(node) for node in nodes if condition_is(node, 'Ready') and not node['spec'].get('taints')]
+
+
+def ready_pods(api: Http) -> list[str]:
+    """The nodes of the pods that are Ready."""
+    found = api.get('/api/v1/namespaces/default/pods')['items']
+    return [pod['spec']['nodeName'] for pod in found if is_pod_ready(pod)]
 
 
 @pytest.fixture
 def machines(new_cluster: Callable[[], LocalCluster]) -> Iterator[Machines]:
     three = Machines(new_cluster())
     try:
-        three.start(1, 2, 3)
+        three.start(*ALL)
         yield three
     finally:
         for window in three.windows.values():
             window.close()
 
 
-@pytest.mark.parametrize('closed', [1, 2, 3])
-def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(machines: Machines, closed: int) -> None:
-    cluster = machines.cluster
-    others = [n for n in (1, 2, 3) if n != closed]
-    cluster.kubectl('wait', 'nodes', '--all', '--for=condition=Ready', '--timeout=60s')
-    cluster.kubectl('apply', '-f', str(ROOT / 'examples' / 'hello.yaml'))
-    cluster.kubectl('scale', 'deployment', 'hello', '--replicas=6')
-    before = until_sync(machines.ready_pods, lambda nodes: len(nodes) == 6, every_s=0.25)
-    assert f'node-{closed}' in before
+def longest_write_s(cluster: LocalCluster, command: psutil.Process) -> float:
+    """Write with plain kubectl until a command has ended, and once more. Returns the longest wait for a success."""
 
-    began = time.monotonic()
-    machines.windows[closed].close()
-    until_sync(machines.ready_pods, lambda nodes: len(nodes) == 6 and f'node-{closed}' not in nodes, every_s=0.25)
-    print(f'The pods of terminal {closed} were Ready elsewhere after {time.monotonic() - began:.1f} s.')
-    for n in others:
+    def write_s() -> float:
+        began = time.monotonic()
+        words = ('annotate', 'namespace', 'default', '--overwrite', f'written={began}')
+        until_sync(lambda: cluster.kubectl(*words, check=False), lambda done: done.returncode == 0, every_s=0.1)
+        return time.monotonic() - began
+
+    waits_s = []
+    deadline = time.monotonic() + WITHIN_S
+    while survivors([command], 0.5):
+        assert time.monotonic() < deadline, f'{command} has outlived its terminal'
+        waits_s.append(write_s())
+    return max([*waits_s, write_s()])
+
+
+def close_and_check(machines: Machines, closed: int) -> None:
+    """Close a terminal, and see that its pods move, that kubectl writes and that the other terminals say so."""
+    others = {n: len(machines.windows[n].text()) for n in ALL if n != closed}
+    [command] = machines.windows[closed].processes()
+
+    def have_moved(nodes: list[str]) -> bool:
+        return len(nodes) == REPLICAS and f'node-{closed}' not in nodes
+
+    with machines.api(min(others)) as api, ThreadPoolExecutor(1) as pool:
+        assert f'node-{closed}' in ready_pods(api)
+        began = time.monotonic()
+        machines.windows[closed].close()
+        writing = pool.submit(longest_write_s, machines.cluster, command)
+        until_sync(lambda: ready_pods(api), have_moved, every_s=0.1)
+        moved_s = time.monotonic() - began
+    print(f'\nterminal {closed}: pods Ready elsewhere {moved_s:.1f} s, slowest write {writing.result():.1f} s', end='')
+    for n, shown in others.items():
         machines.windows[n].shows(
             f'store-{closed} is lost; the store has 2 of 3 members',
             f'node-{closed} is not Ready',
             f'of hello moved from node-{closed} to node-',
+            after=shown,
         )
-    for attempt in range(3):
-        cluster.kubectl('create', 'configmap', f'written-{attempt}')
-    assert cluster.kctl('exec', 'deploy/hello', '--', 'echo', 'failed over').stdout == 'failed over\n'
-    assert 'refused' in cluster.kubectl('--context', f'kubeling-{closed}', 'get', 'nodes', check=False).stderr
+    machines.cluster.kubectl('create', 'configmap', f'without-{closed}')
+    assert 'refused' in machines.cluster.kubectl(f'--context=kubeling-{closed}', 'get', '--raw=/', check=False).stderr
 
-    machines.start(closed)
-    machines.windows[others[0]].shows(f'store-{closed} is back; the store has 3 of 3 members')
-    for n in (1, 2, 3):
-        cluster.kubectl('--context', f'kubeling-{n}', 'get', 'configmap', 'written-2')
 
-    started = [*cluster.processes(), *(p for shim in machines.shims() for p in (shim, *shim.children(recursive=True)))]
-    for n in others:
-        machines.windows[n].close()
-    machines.windows[closed].shows('the majority is lost')
-    machines.windows[closed].close()
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize('closings', CLOSINGS)
+def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
+    machines: Machines, closings: tuple[int, ...]
+) -> None:
+    cluster = machines.cluster
+    machines.run_pods()
+    started = all_processes(cluster)
+    for closed in closings:
+        close_and_check(machines, closed)
+        assert cluster.kctl('exec', 'deploy/hello', '--', 'echo', 'failed over').stdout == 'failed over\n'
+        machines.start(closed)
+        neighbour = machines.windows[closed % len(ALL) + 1]
+        neighbour.shows(f'store-{closed} is back; the store has 3 of 3 members')
+        cluster.kubectl(f'--context=kubeling-{closed}', 'get', 'configmap', f'without-{closed}')
+
+    started += all_processes(cluster)
+    interrupted, second, last = machines.windows.values()
+    interrupted.type(CTRL_C)
+    interrupted.shows('store-1 stopped')
+    assert re.findall(r'(\w+)-1 stopped', interrupted.text()) == ['node', 'manager', 'api', 'store']
+    shown = len(last.text())
+    second.close()
+    last.shows('the majority is lost', after=shown)
+    began = time.monotonic()
+    last.close()
     assert survivors(started, WITHIN_S) == []
+    print(f', nothing left {time.monotonic() - began:.1f} s after the last ', end='')
     assert cluster.processes() == []
 
 
-def test_the_same_machine_cannot_run_twice(machines: Machines) -> None:
-    second = machines.cluster.kctl('cluster', 'server', '2', '--data-dir', str(machines.cluster.data), check=False)
-    assert second.returncode == 1
-    assert 'server-2' in second.stderr
-    assert 'already runs' in second.stderr
+def test_a_machine_runs_only_once_and_a_new_start_waits_for_its_stop(new_cluster: Callable[[], LocalCluster]) -> None:
+    cluster = new_cluster()
+    with contextlib.closing(Window(cluster.environment)) as first:
+        first.run(server(cluster, 1))
+        first.shows('node-1 started')
+        twice = cluster.run(*server(cluster, 1), check=False)
+        assert (twice.returncode, twice.stdout) == (1, '')
+        assert f'server-1 of {cluster.data} already runs' in twice.stderr
+        [command] = first.processes()
+        store = running(Layout(cluster.data), 'store-1', Env.real())
+        store.suspend()  # which holds up the stop
+    until_sync(command.name, lambda name: name == STOPPING)
+    command.suspend()  # until the new start wakes it
+    store.resume()
+    with contextlib.closing(Window(cluster.environment)) as second:
+        second.run(server(cluster, 1))
+        second.shows('is stopping; waiting for it', 'store-1 started')
+
+
+def test_a_machine_under_nohup_outlives_a_hangup_and_leaves_nothing_after_sigkill(
+    new_cluster: Callable[[], LocalCluster],
+) -> None:
+    """It has no majority, so its agent does not end its pods. A static pod runs without the API."""
+    cluster = new_cluster()
+    layout = Layout(cluster.data)
+    layout.manifests(1).mkdir(parents=True)
+    (layout.manifests(1) / 'pod.json').write_text(json.dumps(STATIC_POD))
+    with contextlib.closing(Window(cluster.environment)) as window:
+        window.run(['env', '--ignore-signal=HUP', *server(cluster, 1)])
+        window.shows('store-1 started')
+        [command] = window.processes()
+        command.send_signal(signal.SIGHUP)
+        window.shows('waiting for a second terminal')
+        until_sync(lambda: list(cluster.data.glob('node-1/pods/*/*.sock')), every_s=0.1)
+        running(layout, 'store-1', Env.real()).suspend()
+        started = all_processes(cluster)
+        command.kill()
+        assert survivors(started, WITHIN_S) == []
+    assert cluster.processes() == []
 
 
 async def test_a_quota_is_exact_while_the_stores_leader_dies_and_no_secret_is_stored_in_clear(
