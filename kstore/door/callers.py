@@ -2,7 +2,7 @@
 
 A token is signed with the replicated secret, so every member accepts it, and a login costs no log entry. As with etcd's
 simple tokens, it ends when it was not used for its time to live, and when its user's password changes. Members learn of
-each other's uses through `kstore.door.uses`.
+each other's uses through `kstore.door.uses`. That takes time, so a token may last a tenth longer.
 """
 
 from __future__ import annotations
@@ -68,6 +68,7 @@ class Callers:
             self._kept[token] -= 1
             if not self._kept[token]:
                 del self._kept[token]
+            self._uses.note(token)
             if use := self._used.get(token):
                 self._used[token] = use._replace(at=self._clock.monotonic())
 
@@ -84,7 +85,7 @@ class Callers:
         return (int(revision), True) > (accounts.revision, bool(accounts.secret))
 
     def issue(self, caller: Caller) -> str:
-        claims = _encode(pack((*caller, int(self._clock.wall().timestamp()))))
+        claims = _encode(pack((*caller, self._clock.wall().timestamp())))
         signed = b'%s.%d' % (claims, self._fsm.auth.accounts.revision)
         token = b'%s.%s' % (self._signature(signed), signed)
         self._remember(token, caller, self._clock.monotonic())
@@ -103,7 +104,7 @@ class Callers:
                 raise Denied(INVALID_TOKEN)
             name, since, issued = unpack(base64.urlsafe_b64decode(signed.partition(b'.')[0] + b'=='))
             age_s = self._clock.wall().timestamp() - issued
-            if age_s >= ttl_s and token not in self._kept and not self._uses.is_recent(token):
+            if age_s >= self._uses.valid_s and token not in self._kept and not self._uses.is_recent(token):
                 raise Denied(INVALID_TOKEN)
             caller = Caller(name, since)
             noted_at = now - age_s

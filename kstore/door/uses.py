@@ -26,7 +26,7 @@ FIRST_ID = 1 << 32
 """What is added to a member's id for the profile that holds its record."""
 RECORDED_MAX = 10_000
 """The tokens in one member's record. Beyond that, those idle longest are left out."""
-NOTES, LOOKS = 4, 20
+INTERVALS = 20
 """How often in a token's time to live its use is noted, and how often the record may be written."""
 
 
@@ -46,9 +46,11 @@ class Uses:
         self._clock = clock
         self._write = write
         self._start = start
-        self._ttl_s = member.config.auth_token_ttl_s
-        self.interval_s = self._ttl_s / NOTES
+        ttl_s = member.config.auth_token_ttl_s
+        self.interval_s = ttl_s / INTERVALS
         """The time after which a further use of a token should be noted."""
+        self.valid_s = ttl_s + 2 * self.interval_s
+        """How long a login or a recorded use counts. A later use may be unnoted, then unwritten, for an interval."""
         self.in_use: Collection[bytes] = ()
         """Tokens that count as used all the time. Call `wake` after adding one."""
         self._noted: dict[bytes, float] = {}
@@ -65,15 +67,15 @@ class Uses:
             self._start('token uses', self._run())
 
     def is_recent(self, token: bytes) -> bool:
-        """Whether a member has recorded a use of the token within its time to live."""
+        """Whether a member has recorded a use of the token within `valid_s`."""
         digest = _digest(token)
         profiles = self._member.fsm.profiles()
         records = [profiles.get(FIRST_ID + member, {}).get(FIELD, {}) for member in self._member.members]
         return any(self._is_alive(record[digest]) for record in records if digest in record)
 
     def _is_alive(self, used_at: float) -> bool:
-        """Nobody could use a token here before this member's start, so that time does not count."""
-        return self._now() - max(used_at, self._member.started_at) < self._ttl_s
+        """No client could use a token here before this member's start, so that time does not count."""
+        return self._now() - max(used_at, self._member.started_at) < self.valid_s
 
     def _now(self) -> float:
         return self._clock.wall().timestamp()
@@ -84,7 +86,7 @@ class Uses:
     async def _run(self) -> None:
         """Keep the record up to date, until it is empty."""
         while self._noted or self.in_use or self._record():
-            await asyncio.sleep(self._ttl_s / LOOKS)
+            await asyncio.sleep(self.interval_s)
             try:
                 await self._update()
             except StoreError as e:

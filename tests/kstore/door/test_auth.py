@@ -170,6 +170,23 @@ async def test_a_token_in_use_is_valid_at_other_members_and_after_a_long_stop_an
         await read_with(store, here, token)
 
 
+@pytest.mark.parametrize('pauses_s', [[0.4], [2.4], [3.0, 0.4], [0.4, 9.9]])
+@simulated(3, bcrypt_cost=4, auth_token_ttl_s=10)
+async def test_a_token_lasts_its_whole_time_at_another_member_and_at_most_a_tenth_longer(store, no_threads, pauses_s):
+    here, there, elsewhere = store.machines
+    etcd = await store.etcd(here)
+    await enable(etcd)
+    token = await login(etcd)
+    for pause_s in pauses_s:
+        await asyncio.sleep(pause_s)
+        await read_with(store, here, token)
+    await asyncio.sleep(9.9)
+    await read_with(store, there, token)
+    await asyncio.sleep(11.1)
+    with pytest.raises(GrpcError, match='invalid auth token'):
+        await read_with(store, elsewhere, token)
+
+
 @simulated(bcrypt_cost=4, auth_token_ttl_s=5)
 async def test_a_lease_is_renewed_less_often_than_its_token_lives_until_the_password_changes(store, no_threads):
     etcd = await store.etcd()
