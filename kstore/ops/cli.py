@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import math
 import os
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -15,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from kcore import log
-from kcore.config import split_address
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, Identity
 from kcore.output import require_reader
@@ -35,7 +33,7 @@ from kstore.model import (
     WriteReply,
     prefix_end,
 )
-from kstore.ops import cluster
+from kstore.ops import arguments, cluster
 from kstore.ops.output import Output, UsageError, show
 
 Verb = Callable[[StoreClient, argparse.Namespace, Output], Awaitable[int]]
@@ -146,7 +144,7 @@ def _compare(words: Sequence[str]) -> list[Any]:
     relations = {'=': Relation.EQUAL, '>': Relation.GREATER, '<': Relation.LESS, '!=': Relation.NOT_EQUAL}
     try:
         what = Target[target.upper()]
-        operand_ = os.fsencode(operand) if what is Target.VALUE else _whole(operand)
+        operand_ = os.fsencode(operand) if what is Target.VALUE else arguments.whole(operand)
         return [os.fsencode(key), None, int(what), int(relations[relation]), operand_]
     except (KeyError, ValueError, argparse.ArgumentTypeError):
         raise UsageError(f'--if {" ".join(words)}: wants KEY version|create|mod|value|lease =|!=|<|> OPERAND') from None
@@ -202,12 +200,14 @@ def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog='kstore', description='Talk to a running store.', allow_abbrev=False)
     common = argparse.ArgumentParser(add_help=False)
     common.add_argument(
-        '--endpoints', type=_endpoints, default=[('127.0.0.1', port)], metavar='H:P,H:P',
+        '--endpoints', type=arguments.endpoints, default=[('127.0.0.1', port)], metavar='H:P,H:P',
         help=f'members to ask, HOST:PORT,HOST:PORT (127.0.0.1:{port})',
     )  # fmt: skip
     common.set_defaults(like_etcd=like_etcd)
     common.add_argument('--json', action='store_true', help='one JSON object a line')
-    common.add_argument('--timeout', type=_seconds, default=5.0, metavar='SECONDS', help='patience with the store (5)')
+    common.add_argument(
+        '--timeout', type=arguments.seconds, default=5.0, metavar='SECONDS', help='patience with the store (5)'
+    )
     for name, text in (('cert', 'our certificate (PEM)'), ('key', 'its private key'), ('ca', 'CA of the members')):
         common.add_argument(f'--tls-{name}', type=Path, metavar='FILE', help=text)
     verbs = parser.add_subparsers(dest='verb', required=True, metavar='VERB')
@@ -225,8 +225,8 @@ def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
 
     verb('status', status, 'each member: role, term, revision')
     sub = span(verb('get', get, 'read a key, a range or a prefix'))
-    sub.add_argument('--rev', type=_whole, default=0, metavar='N', help='at an old revision')
-    sub.add_argument('--limit', type=_whole, default=0, metavar='N', help='at most so many keys')
+    sub.add_argument('--rev', type=arguments.whole, default=0, metavar='N', help='at an old revision')
+    sub.add_argument('--limit', type=arguments.whole, default=0, metavar='N', help='at most so many keys')
     sub.add_argument('--count-only', action='store_true', help='how many keys there are')
     sub.add_argument('--keys-only', action='store_true', help='without the values')
     sub.add_argument('--serializable', action='store_true', help='what one member has, perhaps not the newest')
@@ -237,11 +237,11 @@ def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
     sub.add_argument('key', help='the key')
     sub.add_argument('value', help='- reads standard input')
     sub.add_argument(
-        '--lease', type=_whole, default=0, metavar='ID', help='the lease that deletes the key when it ends'
+        '--lease', type=arguments.whole, default=0, metavar='ID', help='the lease that deletes the key when it ends'
     )
     span(verb('del', delete, 'delete a key, a range or a prefix'))
     sub = span(verb('watch', watch, 'follow changes'))
-    sub.add_argument('--rev', type=_whole, default=0, metavar='N', help='from this revision on')
+    sub.add_argument('--rev', type=arguments.whole, default=0, metavar='N', help='from this revision on')
     sub.add_argument('--prev', action='store_true', help='show the value before, too')
     sub = verb('txn', txn, 'compare, then do one of two lists of operations')
     sub.add_argument('--if', nargs=4, action='append', dest='conditions', metavar=('KEY', 'FIELD', 'OP', 'OPERAND'),
@@ -253,42 +253,16 @@ def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
         )  # fmt: skip
     sub = verb('lease', lease, 'grant, keep alive, revoke or show leases')
     sub.add_argument('action', choices=('grant', 'keepalive', 'revoke', 'ttl', 'list'), help='what to do')
-    sub.add_argument('number', nargs='?', type=_whole, default=0, help='TTL in seconds for grant, else the lease id')
+    sub.add_argument(
+        'number', nargs='?', type=arguments.whole, default=0, help='TTL in seconds for grant, else the lease id'
+    )
     cluster.add_verbs(verb)
     cluster.add_snapshots(verbs, common)
     sub = verb('compact', compact, 'forget revisions below REVISION')
-    sub.add_argument('revision', type=_whole, metavar='REVISION', help='the oldest one that can be read afterwards')
+    sub.add_argument(
+        'revision', type=arguments.whole, metavar='REVISION', help='the oldest one that can be read afterwards'
+    )
     return parser
-
-
-def _whole(text: str) -> int:
-    try:
-        number = int(text)
-    except ValueError:
-        raise argparse.ArgumentTypeError(f'{text!r}: wants a whole number') from None
-    if not 0 <= number < 1 << 63:
-        raise argparse.ArgumentTypeError(f'{text!r}: wants a number from 0 to 2^63-1')
-    return number
-
-
-def _seconds(text: str) -> float:
-    try:
-        seconds = float(text)
-    except ValueError:
-        seconds = math.nan
-    if not 0 < seconds < math.inf:
-        raise argparse.ArgumentTypeError(f'{text!r}: wants seconds, more than 0')
-    return seconds
-
-
-def _endpoints(text: str) -> list[tuple[str, int]]:
-    try:
-        found = [split_address(part.removeprefix('http://').removeprefix('https://')) for part in text.split(',')]
-    except ValueError:
-        found = []
-    if not found or not all(host and 0 < port < 65536 for host, port in found):
-        raise argparse.ArgumentTypeError(f'{text!r}: wants HOST:PORT,HOST:PORT')
-    return found
 
 
 def _tls(args: argparse.Namespace) -> ClientTls:
@@ -298,7 +272,9 @@ def _tls(args: argparse.Namespace) -> ClientTls:
         return None
     if not all(given):
         raise UsageError('--tls-cert, --tls-key and --tls-ca go together')
-    return Identity(Env.real(), (args.tls_cert, args.tls_key), (args.tls_ca,)).client
+    identity = Identity(Env.real(), (args.tls_cert, args.tls_key), (args.tls_ca,))
+    identity.client()  # a client would try an unusable file again until its timeout
+    return identity.client
 
 
 async def _run(args: argparse.Namespace) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import math
+import os
 import sys
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
@@ -13,6 +14,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from kcore import gitignore
 from kcore.config import explain
 from kcore.env import Env
 from kstore.client import StoreClient
@@ -20,7 +22,7 @@ from kstore.config import StoreConfig
 from kstore.datadir import IDENTITY
 from kstore.errors import Refused, StoreError
 from kstore.member.space import WARN_SHARE
-from kstore.ops import backup
+from kstore.ops import arguments, backup
 from kstore.ops.output import Output, UsageError, show
 from kstore.raft.errors import LogCorrupt
 
@@ -114,7 +116,7 @@ async def content_hash(client: StoreClient, args: argparse.Namespace, out: Outpu
 
 async def usage(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
     """Live keys and their bytes by prefix, the biggest first."""
-    found = await client.usage(args.prefix.encode(), depth=args.depth)
+    found = await client.usage(os.fsencode(args.prefix), depth=args.depth)
     total = sum(size for _, _, size in found) or 1
     rows = [(show(name) or '(others)', keys, size, f'{size / total:.1%}') for name, keys, size in found]
     out.rows(('prefix', 'keys', 'bytes', 'share'), rows)
@@ -136,13 +138,13 @@ def _one(args: argparse.Namespace, host: str, port: int) -> StoreClient:
 async def snapshot_save(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
     env = Env.real()
     size = await backup.save(client.snapshot(), args.file, env)
-    out.object({'file': str(args.file), **backup.summarize(args.file, env)._asdict(), 'size_bytes': size})
+    out.object({'file': show(bytes(args.file)), **backup.summarize(args.file, env)._asdict(), 'size_bytes': size})
     return 0
 
 
 async def snapshot_status(args: argparse.Namespace, out: Output) -> int:
     found = backup.summarize(args.file, Env.real(), check_hash=not args.skip_hash_check)
-    out.object({'file': str(args.file), **found._asdict()})
+    out.object({'file': show(bytes(args.file)), **found._asdict()})
     return 0
 
 
@@ -160,8 +162,9 @@ async def snapshot_restore(args: argparse.Namespace, out: Output) -> int:
         raise UsageError('snapshot restore wants --data-dir')
     else:
         data_dir, found = args.data_dir, await restore(args.data_dir, args.members or (1,))
+    gitignore.write(env.disk, data_dir)  # it was empty, so all its files are ours
     used_bytes = backup.used_bytes(data_dir)
-    out.object({'data_dir': str(data_dir), **found._asdict(), 'used_bytes': used_bytes})
+    out.object({'data_dir': show(bytes(data_dir)), **found._asdict(), 'used_bytes': used_bytes})
     _warn_of_quota(used_bytes, found.size_bytes)
     return 0
 
@@ -199,7 +202,7 @@ async def recover(args: argparse.Namespace, out: Output) -> int:
     if Env.real().disk.exists(args.data_dir / IDENTITY):
         raise Refused(f"{args.data_dir} was made with etcd's flags: start it with --force-new-cluster instead")
     found = await backup.recover(args.data_dir, args.id, args.listen, Env.real())
-    out.object({'data_dir': str(args.data_dir), **found._asdict()})
+    out.object({'data_dir': show(bytes(args.data_dir)), **found._asdict()})
     if not args.json:
         print(f'start it: python -m kstore --id {args.id} --listen {args.listen} --data-dir {args.data_dir}')
     return 0
@@ -212,24 +215,24 @@ OFFLINE = (snapshot_status, snapshot_restore, recover)
 def add_verbs(verb: Callable[[str, Any, str], argparse.ArgumentParser]) -> None:
     sub = verb('members', members, 'list members, add a learner, promote it, remove a member')
     sub.add_argument('action', nargs='?', default='list', choices=('list', 'add', 'promote', 'remove'))
-    sub.add_argument('member', nargs='?', type=int, default=0, metavar='ID')
-    sub.add_argument('address', nargs='?', metavar='HOST:PORT')
+    sub.add_argument('member', nargs='?', type=arguments.member, default=0, metavar='ID')
+    sub.add_argument('address', nargs='?', type=arguments.address, metavar='HOST:PORT')
     sub = verb('usage', usage, 'who fills the store: keys and bytes by prefix')
     sub.add_argument('prefix', nargs='?', default='', help='only keys that begin with PREFIX')
-    sub.add_argument('--depth', type=int, default=2, help='parts of the key that tell prefixes apart')
+    sub.add_argument('--depth', type=arguments.whole, default=2, help='parts of the key that tell prefixes apart')
     verb('defrag', defrag, 'give unused space of each member back to the disk')
-    verb('hash', content_hash, "compare all members' contents").add_argument('--rev', type=int, default=0)
+    verb('hash', content_hash, "compare all members' contents").add_argument('--rev', type=arguments.whole, default=0)
     verb('alarm', alarm, 'what is wrong now').add_argument('action', nargs='?', default='list', choices=('list',))
     sub = verb('move-leader', move_leader, 'hand leadership to a member')
-    sub.add_argument('member', type=int, metavar='ID')
+    sub.add_argument('member', type=arguments.member, metavar='ID')
     sub = verb(
         'recover',
         recover,
         'make this stopped member the only one, once the others are lost for good; writes that it lacks are lost',
     )
     sub.add_argument('--data-dir', type=Path, required=True)
-    sub.add_argument('--id', type=int, required=True)
-    sub.add_argument('--listen', required=True, metavar='HOST:PORT')
+    sub.add_argument('--id', type=arguments.member, required=True)
+    sub.add_argument('--listen', type=arguments.address, required=True, metavar='HOST:PORT')
 
 
 def add_snapshots(verbs: Any, common: argparse.ArgumentParser) -> None:
@@ -250,26 +253,14 @@ def add_snapshots(verbs: Any, common: argparse.ArgumentParser) -> None:
     status = action('status', snapshot_status, "check a backup, ours or etcd's")
     sub = action('restore', snapshot_restore, "make a data directory from a backup, ours or etcd's, for a new cluster")
     sub.add_argument('--data-dir', type=Path, help='to be made; empty or missing')
-    sub.add_argument('--members', type=_ids, metavar='1,2,3', help='ids of all members to be, for `python -m kstore`')
+    sub.add_argument(
+        '--members', type=arguments.ids, metavar='1,2,3', help='ids of all members to be, for `python -m kstore`'
+    )
     for name in _ETCD_FLAGS:
         sub.add_argument(f'--{name.replace("_", "-")}', metavar='TEXT', help='as the member will be started')
-    sub.add_argument('--bump-revision', type=_bump, default=0, metavar='N', help='make old watchers start over')
+    sub.add_argument(
+        '--bump-revision', type=arguments.bump, default=0, metavar='N', help='make old watchers start over'
+    )
     sub.add_argument('--mark-compacted', action='store_true', help='as in etcdutl; --bump-revision implies it')
     for parser in (status, sub):
         parser.add_argument('--skip-hash-check', action='store_true', help="for a stopped etcd's member/snap/db")
-
-
-def _bump(text: str) -> int:
-    if not text.isdecimal() or int(text) >= 1 << 61:
-        raise argparse.ArgumentTypeError(f'{text!r}: wants a number from 0 to 2^61-1')
-    return int(text)
-
-
-def _ids(text: str) -> tuple[int, ...]:
-    try:
-        found = tuple(sorted({int(part) for part in text.split(',')}))
-    except ValueError:
-        found = ()
-    if not found or not all(0 < member < 1 << 31 for member in found):
-        raise argparse.ArgumentTypeError(f'{text!r}: wants ID,ID,ID, each from 1 to 2^31-1')
-    return found

@@ -67,6 +67,9 @@ async def test_a_failure_prints_one_line_and_exits_with_code_one(stores: Stores)
             ['put', 'k', '1', '--lease', '99999999999999999999'],
             "argument --lease: '99999999999999999999': wants a number",
         ),
+        (['recover', '--data-dir', 'd', '--id', '0', '--listen', '127.0.0.1:1'], "argument --id: '0': wants a member"),
+        (['recover', '--data-dir', 'd', '--id', '1', '--listen', ''], "argument --listen: '': wants HOST:PORT"),
+        (['status', '--endpoints', '127..1:1'], "argument --endpoints: '127..1:1': wants HOST:PORT"),
         (['get', 'k', '--rev', '-3'], "argument --rev: '-3': wants a number from 0"),
         (['get', 'k', '--limit', 'x'], "argument --limit: 'x': wants a whole number"),
         (['get', 'k', '--timeout', '0'], "argument --timeout: '0': wants seconds"),
@@ -154,3 +157,13 @@ async def test_the_command_line_administers_a_cluster(stores: Stores, tmp_path: 
     assert (code, err) == (1, 'kstore: 7 is no member\n')
     code, _, err = await kstore(store, 'recover', '--data-dir', target_dir + 'x', '--id', '1', '--listen', 'a:1')
     assert (code, err) == (1, f'kstore: {target_dir}x is no data directory of a member\n')
+
+
+@pytest.mark.parametrize('flags', [(), ('--name', 'default')])
+async def test_git_ignores_a_restored_directory(stores: Stores, tmp_path: Path, flags: tuple[str, ...]):
+    store = await stores(1)
+    file = str(tmp_path / 'snapshot')
+    data = tmp_path / 'restored'
+    assert await asyncio.to_thread(main, ['snapshot', 'save', file, '--endpoints', store.addresses[1]]) == 0
+    assert await asyncio.to_thread(main, ['snapshot', 'restore', file, '--data-dir', str(data), *flags]) == 0
+    assert (data / '.gitignore').read_text().endswith('\n*\n')
