@@ -16,9 +16,8 @@ These deliberate differences from etcd are too small for docs/divergences.md:
   accounts of the moment at which it is applied.
 - Calls of Maintenance, Lock and Election that auth refuses have the status PermissionDenied; etcd 3.5 answers
   Unknown. Reason: clients recognise it.
-- A range ends with `more` after 4 MiB or 100,000 keys if it is in a transaction that writes or nests, and after
-  100,000 keys if it is not by ascending key. Reason: every member keeps a write's result; read long ranges by
-  themselves.
+- A response holds at most 192 MiB of key-values. A transaction that reads more is still applied, and its error says
+  so. Reason: a member builds the whole response in memory.
 - A range with a `sort_target` and a limit but no `sort_order` sorts all keys, where etcd sorts only the first. Equal
   keys stay in their order. A negative revision means the present in a transaction too. Reason: that is what etcd's
   API describes.

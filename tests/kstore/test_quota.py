@@ -45,7 +45,8 @@ async def save_as_etcd(store, path: Path) -> None:
     path.write_bytes(data)
 
 
-def test_restore_names_the_quota_that_the_state_needs(tmp_path: Path, capsys: pytest.CaptureFixture[str]):
+def test_restore_names_the_quota_that_the_state_needs(tmp_path: Path, capsys, monkeypatch):
+    monkeypatch.setattr('kcore.log.setup', lambda *_, **__: None)  # later tests would log to this one's closed stream
     snapshot = tmp_path / 'snapshot'
     save_as_etcd(path=snapshot)
     capsys.readouterr()

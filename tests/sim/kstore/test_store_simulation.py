@@ -74,15 +74,17 @@ def test_a_request_that_outlasts_the_clients_silence_timeout_is_answered_in_the_
         async with world.client() as client:
             await client.put(b'/a', b'1')
             assert machine.member is not None
-            read = machine.member.store.range
+            read = machine.member.store.reading
 
             def slow(query: Any) -> Any:
                 machine.host.pause()  # as a loop that computes for two seconds: no ping is answered either
                 loop.call_later(2.0, machine.host.resume, context=Context())
                 return read(query)
 
-            machine.member.store.range = slow  # type: ignore[method-assign]
+            machine.member.store.reading = slow  # type: ignore[method-assign]
+            asked = loop.time()
             reply = await client.get(b'/a')
+            assert loop.time() - asked >= 2.0
             assert reply.kv is not None
             assert reply.kv.value == b'1'
 
