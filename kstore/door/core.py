@@ -20,11 +20,13 @@ from kstore.member.tickets import answer_of
 from kstore.state.auth import ROOT
 from kstore.wire import cluster_id
 
+Parts = list[bytes]
+"""An encoded message in pieces. Joining those of a million keys would take longer than a heartbeat."""
 Handler = Callable[..., Any]
 """Serves a method. A GrpcError or a StoreError that it raises ends the call.
 
-`handler(call, request)` returns the reply, as a message or as bytes. Or it returns None, and answers later through the
-call. A coroutine runs until the call closes; its result is the reply, and None ends a stream of responses.
+`handler(call, request)` returns the reply: a message, bytes or `Parts`. Or it returns None, and answers later through
+the call. A coroutine runs until the call closes; its result is the reply, and None ends a stream of responses.
 For a method with a stream of requests, `handler(call)` returns the function that takes each of them.
 """
 
@@ -109,4 +111,7 @@ async def _await(call: Call, handling: Coroutine[Any, Any, Any]) -> None:
 
 
 def reply(call: Call, result: Any) -> None:
-    call.reply(result if isinstance(result, bytes) else result.SerializeToString())
+    if isinstance(result, list):
+        call.reply_parts(result)
+    else:
+        call.reply(result if isinstance(result, bytes) else result.SerializeToString())

@@ -1,8 +1,8 @@
 """Reads the long ranges of a transaction that writes, after the write and in steps.
 
-The state machine cannot pause, and cuts a long result. So a range that is long at this member is replicated as an empty
-one, which checks only its revision. The result tells how many writes came before it, and so at which moment the
-range is read here. The same completes a result that was cut. The commands are those that every release knows.
+The state machine cuts a long result, and all later writes wait while it reads. So a range that is long at this member
+is replicated as an empty one, which checks only its revision. The result tells how many writes came before it, and so
+at which moment the range is read here. The same completes a result that was cut. Every release knows these commands.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from kcore.etcd import messages as pb
 from kcore.network.grpc.status import GrpcError
 from kcore.protobuf import message
 from kstore.door import translation
-from kstore.door.reader import Reply
+from kstore.door.core import Parts
+from kstore.door.reader import Reply, embedded
 from kstore.errors import StoreError
 from kstore.model import NO_END, Do, RangeFlag, RangeQuery
 from kstore.mvcc.reading import RangeResult
@@ -92,7 +93,7 @@ class Deferred:
     def _is_missing(self, op: Sequence[Any], done: Sequence[Any]) -> bool:
         return op[0] == _RANGE and (RangeResult(*done).cut or RangeQuery(*op[1:]) in self._long)
 
-    def response(self, result: Sequence[Any]) -> Steps[bytes]:
+    def response(self, result: Sequence[Any]) -> Steps[Parts]:
         """The TxnResponse without its header. This member must have applied the write. Raises GrpcError, Stopped."""
         has_written = any(_count_writes(op, done) for op, done in _leaves(self._asked, result))
         self._before = result[0] - has_written
@@ -101,21 +102,22 @@ class Deferred:
         except GrpcError as e:
             raise GrpcError(e.code, f'{e}. The transaction was applied, at revision {result[0]}') from None
 
-    def _fields(self, asked: Sequence[Any], result: Sequence[Any]) -> Steps[bytes]:
+    def _fields(self, asked: Sequence[Any], result: Sequence[Any]) -> Steps[Parts]:
         _, succeeded, results = result
         responses = []
         for op, done in zip(asked[1 if succeeded else 2], results, strict=True):
             if op[0] == _TXN:
-                response = message((4, _NO_HEADER + (yield from self._fields(op[1:], done))))
+                inner = yield from self._fields(op[1:], done)
+                response = embedded(4, [_NO_HEADER, *inner])
             elif self._is_missing(op, done):
                 header = pb.RangeResponse(header={'revision': done[0]}).SerializeToString()
                 found = yield from self._reply.range(RangeQuery(*op[1:]), Moment(self._before, self._writes))
-                response = message((1, header + found))
+                response = embedded(1, [header, *found])
             else:
-                response = translation.fill_operation(pb.ResponseOp(), op, done).SerializeToString()
+                response = [translation.fill_operation(pb.ResponseOp(), op, done).SerializeToString()]
                 self._writes += _count_writes(op, done)
-            responses.append((3, response))
-        return message((2, succeeded), *responses)
+            responses += embedded(3, response)
+        return [message((2, succeeded)), *responses]
 
 
 _NO_HEADER: bytes = pb.TxnResponse(header={}).SerializeToString()

@@ -12,7 +12,7 @@ from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kstore.command import Action
 from kstore.door import translation
-from kstore.door.core import Door, Handler
+from kstore.door.core import Door, Handler, Parts
 from kstore.door.deferred import Deferred, wide_reads
 from kstore.door.reader import Reader
 from kstore.door.results import Allowance, estimate
@@ -65,7 +65,7 @@ class KeyValues:
 
     async def _txn_with_ranges(
         self, call: Call, asked: translation.Transaction, size: int, guard: bytes | None
-    ) -> bytes:
+    ) -> Parts:
         """Replicate a transaction, and read its long ranges here: see `kstore.door.deferred`."""
         door = self._door
         deferred = Deferred(self._store, asked)
@@ -77,12 +77,12 @@ class KeyValues:
             result = await answer_of(propose)
             door.acknowledged = max(door.acknowledged, result[0])
             if deferred.is_whole(result):
-                return door.header_field(result[0]) + _txn_response(asked, result)
+                return [door.header_field(result[0]), _txn_response(asked, result)]
             try:
                 if self._store.revision < result[0]:
                     await door.up_to_date()
                 async with self._reader.long_reads:
-                    return door.header_field(result[0]) + await paced(deferred.response(result))
+                    return [door.header_field(result[0]), *await paced(deferred.response(result))]
             except StoreError as e:  # its own status would tell the client that nothing was written
                 raise ResultTooLarge(f'the transaction was applied at revision {result[0]}, but not read: {e}') from e
 

@@ -15,10 +15,10 @@ import msgpack
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
-from kcore.protobuf import message
+from kcore.protobuf import BYTES, message, varint
 from kstore.command import Caller
 from kstore.door import translation
-from kstore.door.core import Door
+from kstore.door.core import Door, Parts
 from kstore.errors import StoreError
 from kstore.member.pacing import finish
 from kstore.model import RangeQuery
@@ -26,13 +26,20 @@ from kstore.mvcc import operations, txn
 from kstore.mvcc.reading import UNLIMITED, RangeResult, Reading, Room
 from kstore.mvcc.steps import LONG_READS_MAX, Job, Steps
 from kstore.mvcc.store import Store
-from kstore.mvcc.walk import BATCH_ROWS, Moment, cost_of
+from kstore.mvcc.walk import Moment, cost_of
 
 REPLY_BYTES_MAX = 192 * 1024 * 1024
 """The key-values in one response."""
+PART_ROWS = 1_024
+"""The cost of the key-values in one piece of a response."""
 
-Plan = Callable[[], Steps[bytes]]
+Plan = Callable[[], Steps[Parts]]
 """Begins a read: it checks the permission, and makes the response of the state at its first step."""
+
+
+def embedded(number: int, parts: Parts) -> Parts:
+    """A message as the field `number` of another."""
+    return [varint(number << 3 | BYTES) + varint(sum(map(len, parts))), *parts]
 
 
 class Reply:
@@ -46,23 +53,25 @@ class Reply:
     def room(self) -> Room:
         return Room(self._left, UNLIMITED, counts_values=False)
 
-    def range(self, query: RangeQuery, moment: Moment) -> Steps[bytes]:
+    def range(self, query: RangeQuery, moment: Moment) -> Steps[Parts]:
         """Read and encode a range at a moment that the caller holds, unless the query names a revision."""
         if query.revision:
             moment = Moment(query.revision)
         found = yield from Reading(self._store, query, moment, self.room).result()
         return (yield from self.encode(found))
 
-    def encode(self, found: RangeResult) -> Steps[bytes]:
-        """The fields of a RangeResponse but the header. Raises GrpcError if the response gets too large."""
+    def encode(self, found: RangeResult) -> Steps[Parts]:
+        """The fields of a RangeResponse but the header. Empties `found.kvs`. Raises GrpcError if it is too large."""
         parts = []
         response = pb.RangeResponse()
         size = 0
-        for kv in found.kvs:
+        found.kvs.reverse()
+        while found.kvs:
+            kv = found.kvs.pop()  # so they are freed in steps too
             translation.add_key_values(response.kvs, [msgpack.unpackb(kv)])
             self._left -= len(kv)
             size += cost_of(kv)
-            if size >= BATCH_ROWS:
+            if size >= PART_ROWS:
                 parts.append(response.SerializeToString())  # such encodings can be concatenated
                 response = pb.RangeResponse()
                 yield size
@@ -72,7 +81,7 @@ class Reply:
             raise GrpcError(Code.RESOURCE_EXHAUSTED, text)
         response.count = found.total
         response.more = found.more
-        return b''.join([*parts, response.SerializeToString()])
+        return [*parts, response.SerializeToString()]
 
 
 class Reader:
@@ -90,13 +99,14 @@ class Reader:
         transaction = operations.parse(*asked)
         self._when_readable(call, partial(self._txn, self._door.caller(call), transaction), serializable=serializable)
 
-    def _range(self, caller: Caller | None, query: RangeQuery) -> Steps[bytes]:
+    def _range(self, caller: Caller | None, query: RangeQuery) -> Steps[Parts]:
         self._member.fsm.auth.check_read(caller, query.key, query.end)
         reply = Reply(self._store)
         found = yield from self._store.reading(query, reply.room)
-        return self._door.header_field(found.revision) + (yield from reply.encode(found))
+        parts = yield from reply.encode(found)
+        return [self._door.header_field(found.revision), *parts]
 
-    def _txn(self, caller: Caller | None, transaction: operations.Txn) -> Steps[bytes]:
+    def _txn(self, caller: Caller | None, transaction: operations.Txn) -> Steps[Parts]:
         store = self._store
         store.check_whole()
         self._member.fsm.auth.check_txn(caller, transaction)
@@ -115,8 +125,8 @@ class Reader:
             with store.holding(min([query.revision or revision for query in queries], default=revision)):
                 for query in queries:
                     encoded = yield from reply.range(query, Moment(revision))
-                    responses.append((3, message((1, header + encoded))))
-        return self._door.header_field(revision) + message((2, succeeded), *responses)
+                    responses += embedded(3, embedded(1, [header, *encoded]))
+        return [self._door.header_field(revision), message((2, succeeded)), *responses]
 
     def _when_readable(self, call: Call, plan: Plan, *, serializable: bool) -> None:
         """Read once the local state is new enough and the client can take the answer.
@@ -138,12 +148,12 @@ class Reader:
     def _read(self, call: Call, plan: Plan) -> None:
         job = Job(plan())
         if job.advance():
-            call.reply(job.result)
+            call.reply_parts(job.result)
         else:
             self._door.serve(call, self._read_long(call, plan, job))
             call.when_closed(job.close)
 
-    async def _read_long(self, call: Call, plan: Plan, job: Job[bytes]) -> bytes:
+    async def _read_long(self, call: Call, plan: Plan, job: Job[Parts]) -> Parts:
         if self.long_reads.locked():  # a read that waits must hold no memory
             job.close()
             job = Job(plan())

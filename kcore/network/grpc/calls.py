@@ -157,6 +157,10 @@ class Call(ABC):
         self.send(message)
         self.end()
 
+    def reply_parts(self, parts: Sequence[bytes]) -> None:
+        """`reply` with a message in pieces, which may be too large to be copied in one event-loop iteration."""
+        self.reply(b''.join(parts))
+
     def end(self, error: Exception | None = None) -> None:
         if self.is_closed:
             return
@@ -258,17 +262,20 @@ class Call(ABC):
             self.when_closed(client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self.end, late).cancel)
         client.server.serve(path, self)
 
-    def _write(self, data: bytes) -> None:
+    def _write(self, *parts: bytes) -> None:
         exchange, client = self._exchange, self._client
-        client.server.bytes_sent += len(data)
-        exchange.send(data)
+        size = 0
+        for part in parts:
+            exchange.send(part)
+            size += len(part)
+        client.server.bytes_sent += size
         if exchange.unsent:
             if client.unsent.used > CLIENT_UNSENT_MAX and not client.transport.is_closing():
                 log.warning('connection was closed', why='the client does not read its replies')
                 client.transport.abort()
             exchange.on_drained = self._on_drained
-            self._held += len(data)
-            client.unsent.add(len(data))
+            self._held += size
+            client.unsent.add(size)
 
     def _read(self) -> None:
         if self.streams_requests:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import zlib
 from abc import abstractmethod
+from collections.abc import Sequence
 
 import structlog
 
@@ -20,6 +21,8 @@ log = structlog.get_logger('kcore.grpc')
 
 CREDITS = 10
 """The multiple of HTTP/2's usual credit. Go's clients may cancel thousands of calls at once."""
+JOINED_BYTES_MAX = 1024 * 1024
+"""The pieces of a larger reply are sent as they are."""
 _TIMER_S = 0.01
 """Timers may fire this early."""
 _GZIP = 16 + zlib.MAX_WBITS
@@ -87,6 +90,15 @@ class GrpcConnection(ServerConnection):
 class GrpcCall(Call):
     _has_begun = False
 
+    def reply_parts(self, parts: Sequence[bytes]) -> None:
+        size = sum(map(len, parts))
+        if size <= JOINED_BYTES_MAX:
+            self.reply(b''.join(parts))
+        elif not self.is_closed:
+            self._begin()
+            self._write(PREFIX.pack(0, size), *parts)
+            self.end()
+
     def _take(self) -> bytes | None:
         buffer = self._buffer
         if len(buffer) < PREFIX.size or len(buffer) < (stop := PREFIX.size + self._next_size()):
@@ -129,10 +141,13 @@ class GrpcCall(Call):
         return message
 
     def _encode(self, message: bytes) -> bytes:
+        self._begin()
+        return prefixed(message)
+
+    def _begin(self) -> None:
         if not self._has_begun:
             self._has_begun = True
             self._exchange.begin(_HEADERS)
-        return prefixed(message)
 
     def _finish(self, error: GrpcError | None) -> None:
         trailers = _OK if error is None else fields.encode(trailers_of(error))

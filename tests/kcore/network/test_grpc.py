@@ -141,6 +141,15 @@ async def test_a_stream_does_not_stay_for_ever_at_a_server_that_has_sent_a_goawa
 
 
 @simulated
+async def test_a_reply_in_pieces_arrives_as_one_message(app):
+    channel = await app.connect()
+    for size in (1, MIB):
+        parts = [b'a' * size, b'', b'b' * size]
+        app.server.serve = lambda _, call, parts=parts: call.reply_parts(parts)
+        assert await channel.unary(b'/parts', b'') == b''.join(parts)
+
+
+@simulated
 async def test_a_request_may_be_compressed_with_gzip(app):
     channel = await app.connect()
 
