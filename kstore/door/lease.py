@@ -66,9 +66,10 @@ class Leases:
         return response
 
     def _add_keys(self, response: pb.LeaseTimeToLiveResponse, caller: Caller | None) -> Steps[None]:
-        for key in (yield from self._member.store.leased(response.ID)):
-            self._auth.check_read(caller, key, None)
-            response.keys.append(key)
+        for key in self._member.store.leased(response.ID):
+            if key is not None:
+                self._auth.check_read(caller, key, None)
+                response.keys.append(key)
             yield 1
 
     async def leases(self, call: Call, request: pb.LeaseLeasesRequest) -> pb.LeaseLeasesResponse:

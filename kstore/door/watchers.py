@@ -24,7 +24,7 @@ from kstore.door.core import Door
 from kstore.errors import Compacted, Corrupt
 from kstore.model import WatchFlag
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import FRAGMENT_BYTES, Backlog, Encoding, Scope
+from kstore.mvcc.watch import FRAGMENT_BYTES, Backlog, Encoding, Fragments, Scope
 
 _PREV_KV = int(WatchFlag.PREV_KV)
 STREAM_WEIGHT, WATCHER_WEIGHT = 1.5, 0.2
@@ -45,7 +45,7 @@ class Batch:
     @cached_property
     def responses(self) -> list[bytes]:
         """Large batches are split between revisions, because many clients refuse a message of over 4 MiB."""
-        return [self._door.header_field(revision) + b''.join(events) for revision, events in self._parts()]
+        return [b''.join([self._door.header_field(revision), *events]) for revision, events in self._parts()]
 
     @cached_property
     def fragments(self) -> list[bytes]:
@@ -104,6 +104,14 @@ class _Protobuf(Encoding):
 
     def batch(self, feed: int, events: list[bytes], revision: int) -> Batch:
         return Batch(self._door, events, revision)
+
+    def fragment(self, events: list[bytes]) -> bytes:
+        return b''.join(events)
+
+    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> Batch:
+        batch = Batch(self._door, fragments.parts, revision)  # a fragment has one revision, so it can pass for an event
+        batch.count = fragments.count
+        return batch
 
 
 class Outlet(Protocol):

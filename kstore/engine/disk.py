@@ -22,8 +22,9 @@ import mmap
 import os
 import resource
 import shutil
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import product
 from pathlib import Path
 from typing import NoReturn
 from weakref import WeakSet
@@ -148,11 +149,11 @@ class LmdbBackend:
                     if n % SLICE_RECORDS == 0:
                         await asyncio.sleep(0)
 
-    async def write(self, layer: Layer, applied: int) -> None:
+    async def write(self, layers: Sequence[Layer], applied: int) -> None:
         async def change(txn: lmdb.Transaction, before: Summary) -> Summary:
-            return Summary(applied, await self._fill(txn, layer, list(before.digests)))
+            return Summary(applied, await self._fill(txn, layers, list(before.digests)))
 
-        await self._transact(change, 4 * layer.bytes + 4096 * layer.records)
+        await self._transact(change, sum(4 * layer.bytes + 4096 * layer.records for layer in layers))
 
     async def clear(self) -> None:
         async def change(txn: lmdb.Transaction, _: Summary) -> Summary:
@@ -199,19 +200,19 @@ class LmdbBackend:
         self._read.txn.abort()
         self._read = self._rows()
 
-    async def _fill(self, txn: lmdb.Transaction, layer: Layer, digests: list[int]) -> tuple[int, ...]:
-        share = max(SLICE_RECORDS, -(-layer.records // SLICES))
+    async def _fill(self, txn: lmdb.Transaction, layers: Sequence[Layer], digests: list[int]) -> tuple[int, ...]:
+        share = max(SLICE_RECORDS, -(-sum(layer.records for layer in layers) // SLICES))
         budget = min(share, SLICE_RECORDS_MAX)
-        for table in Table:
+        for layer, table in product(layers, Table):
             keys, values, at = layer.keys[table], layer.values[table], 0
             while part := keys[at : at + budget]:  # sorted: neighbours share pages
                 digests[table] += rows.change(txn, self._tables[table], zip(part, map(values.get, part), strict=True))
                 at += len(part)
                 budget -= len(part)
                 if budget == 0:
-                    before = layer.records_behind
+                    before = layers[-1].records_behind
                     await asyncio.sleep(0)
-                    budget = min(share, SLICE_RECORDS_MAX + 2 * (layer.records_behind - before))
+                    budget = min(share, SLICE_RECORDS_MAX + 2 * (layers[-1].records_behind - before))
         return tuple(digests)
 
     async def compact(self) -> None:

@@ -3,7 +3,8 @@
 The log on disk makes an acknowledged write durable, so the tables may follow lazily. Writes go to the *active* layer;
 a flush freezes it, hands it to the backend as one atomic batch together with the index of the last applied entry,
 and drops it once the batch is on disk. Reads look at active, frozen and backend, in this order. A crash loses the
-layers and nothing else: the log is replayed from the index that the backend's last batch carried.
+layers and nothing else: the log is replayed from the index that the backend's last batch carried. A large write
+brings frozen layers of its own: see `draft.py`.
 
 Keys of one table are unique and ordered bytewise; `longkeys.py` holds those that no backend could.
 All calls come from the event loop's thread.
@@ -14,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import heapq
 from bisect import bisect_left, insort
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Protocol
 
@@ -88,8 +89,8 @@ class Backend(Protocol):
 
     def view(self) -> View: ...
 
-    async def write(self, layer: Layer, applied: int) -> None:
-        """Write all of `layer` and `applied` atomically.
+    async def write(self, layers: Sequence[Layer], applied: int) -> None:
+        """Write all `layers`, oldest first, and `applied` atomically.
 
         It is durable and visible on return, or this raises OSError.
         """
@@ -101,6 +102,20 @@ class Backend(Protocol):
         """Give unused space back to the disk. Not during `write`. Raises OSError; then nothing has changed."""
 
     def close(self) -> None: ...
+
+
+class Tables(Protocol):
+    """The reads and writes that an `Engine` and a draft have in common."""
+
+    def get(self, table: Table, key: bytes) -> bytes | None: ...
+
+    def put(self, table: Table, key: bytes, value: bytes) -> None: ...
+
+    def delete(self, table: Table, key: bytes) -> None: ...
+
+    def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records: ...
+
+    def visit(self, table: Table, start: bytes, end: bytes | None) -> Visits: ...
 
 
 class Layer:
@@ -152,6 +167,9 @@ class Layer:
         for rest in range(at, high):
             yield keys[rest], values[keys[rest]]
 
+    def __iter__(self) -> Iterator[tuple[Table, bytes, bytes | None]]:
+        return ((table, key, value) for table in Table for key, value in self.values[table].items())
+
     def copy(self) -> Layer:
         twin = Layer()
         twin.values = [dict(v) for v in self.values]
@@ -171,17 +189,21 @@ def _visit(
     return heapq.merge(found, long.scan(table, start, end)) if long.values else found
 
 
-def _present(visits: Visits) -> Records:
+def present(visits: Visits) -> Records:
+    """The records that are not deleted."""
     return ((key, value) for key, value in visits if value is not None)
 
 
 class Engine:
-    """The tables: two layers in memory over one backend."""
+    """The tables: layers in memory over one backend."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
         self._active = Layer()
-        self._frozen = Layer()
+        self._frozen: list[Layer] = []
+        """The layers that no longer change, newest first."""
+        self._has_adopted = False
+        """Whether a layer was adopted since the last flush began."""
         self._long = LongKeys(backend.scan(Table.META, longkeys.PREFIX, longkeys.END))
         self.lock = asyncio.Lock()
         """Held while the tables are flushed, compacted or replaced."""
@@ -192,20 +214,25 @@ class Engine:
 
     @property
     def dirty(self) -> bool:
-        return self._active.records > 0
+        return self._active.records > 0 or self._has_adopted
 
     @property
     def full(self) -> bool:
-        """Whether the active layer asks for a flush now."""
-        return self._active.records >= LAYER_RECORDS_MAX or self._active.bytes >= LAYER_BYTES_MAX
+        """Whether the recent writes ask for a flush now."""
+        return self._active.records >= LAYER_RECORDS_MAX or self._active.bytes >= LAYER_BYTES_MAX or self._has_adopted
 
     @property
     def pending_bytes(self) -> int:
-        return self._active.bytes + self._frozen.bytes
+        return self._active.bytes + sum(layer.bytes for layer in self._frozen)
 
     def get(self, table: Table, key: bytes) -> bytes | None:
-        if key in (values := self._active.values[table]) or key in (values := self._frozen.values[table]):
+        values = self._active.values[table]
+        if key in values:
             return values[key]
+        for layer in self._frozen:
+            values = layer.values[table]
+            if key in values:
+                return values[key]
         return self._long.get(table, key) if len(key) > STORED_BYTES_MAX else self.backend.get(table, key)
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
@@ -220,6 +247,28 @@ class Engine:
         else:
             self._active.set(table, key, None)
 
+    def merge(self, layer: Layer) -> None:
+        """Make the changes of a layer, one by one."""
+        for table, key, value in layer:
+            if value is None:
+                self.delete(table, key)
+            else:
+                self.put(table, key, value)
+
+    def adopt(self, layer: Layer) -> None:
+        """Take over a layer without long keys, in a time that does not grow with its size."""
+        if layer.records < LAYER_RECORDS_MAX:
+            self.merge(layer)
+            return
+        if self._active.records:
+            self._freeze()
+        self._frozen.insert(0, layer)
+        self._has_adopted = True
+
+    def _freeze(self) -> None:
+        self._frozen.insert(0, self._active)
+        self._active = Layer()
+
     def _set_long(self, table: Table, key: bytes, value: bytes | None) -> None:
         self._long.set(table, key, value)
         self._active.records += 1  # the flush moves the row there
@@ -227,33 +276,38 @@ class Engine:
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
         """Records with start <= key < end, ascending. Use it up before the next write or `await`."""
-        return _present(self.visit(table, start, end))
+        return present(self.visit(table, start, end))
 
     def visit(self, table: Table, start: bytes, end: bytes | None) -> Visits:
         """`scan` for a reader that bounds its work, and so has to count the deleted records that it passes."""
-        return _visit(self.backend, (self._frozen, self._active), self._long, table, (start, end))
+        return _visit(self.backend, (*reversed(self._frozen), self._active), self._long, table, (start, end))
 
     def view(self) -> EngineView:
         """A fixed state, unmoved by later writes and flushes."""
-        return EngineView(self.backend.view(), (self._frozen.copy(), self._active.copy()), self._long.copy())
+        return EngineView(self.backend.view(), (*reversed(self._frozen), self._active.copy()), self._long.copy())
 
     async def flush(self, applied: int) -> None:
         """Make everything written so far durable, as the state after entry `applied`. The caller holds `lock`."""
         for name, row in self._long.take_unsaved():
             self._active.set(Table.META, name, row)
-        if self._frozen.records == 0:  # else an earlier flush failed: its layer goes first, with this one on top
-            self._frozen, self._active = self._active, Layer()
-        else:
+        if self._frozen and not self._has_adopted:
             self._fold()
-        self._frozen.successor = self._active
-        await self.backend.write(self._frozen, applied)
-        self._frozen = Layer()
+        self._freeze()
+        self._has_adopted = False
+        self._frozen[0].successor = self._active
+        count = len(self._frozen)
+        await self.backend.write(self._frozen[::-1], applied)
+        self._frozen.pop()
+        for _ in range(count - 1):
+            await asyncio.sleep(0)  # freeing a large layer takes milliseconds
+            self._frozen.pop()
 
     def _fold(self) -> None:
-        for table in Table:
-            for key, value in self._active.values[table].items():
-                self._frozen.set(table, key, value)
-        self._active = Layer()
+        """Put the newest layer of a failed flush under the active one, so that retries do not pile layers up."""
+        folded = self._frozen.pop(0).copy()  # a view may share it
+        for record in self._active:
+            folded.set(*record)
+        self._active = folded
 
     async def compact(self) -> None:
         """Give unused space back to the disk; writes meanwhile stay in memory. Raises OSError."""
@@ -263,7 +317,10 @@ class Engine:
     async def clear(self) -> None:
         """Forget everything, layers included. The caller holds `lock`."""
         await self.backend.clear()
-        self._active, self._frozen, self._long = Layer(), Layer(), LongKeys()
+        self._active = Layer()
+        self._frozen = []
+        self._has_adopted = False
+        self._long = LongKeys()
 
     def close(self) -> None:
         self.backend.close()
@@ -278,7 +335,7 @@ class EngineView:
         self._long = long
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
-        return _present(_visit(self._base, self._layers, self._long, table, (start, end)))
+        return present(_visit(self._base, self._layers, self._long, table, (start, end)))
 
     def close(self) -> None:
         self._base.close()

@@ -6,6 +6,7 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import product
 
 from kstore.engine.layers import Layer, Records, Table
 
@@ -51,11 +52,11 @@ class MemoryBackend:
     def view(self) -> MemoryView:
         return MemoryView([dict(t) for t in self._image.tables])
 
-    async def write(self, layer: Layer, applied: int) -> None:
+    async def write(self, layers: Sequence[Layer], applied: int) -> None:
         await asyncio.sleep(0)
         if self._image.error is not None:
             raise self._image.error
-        for table in Table:
+        for layer, table in product(layers, Table):
             records = self._image.tables[table]
             for key, value in layer.values[table].items():
                 if value is None:

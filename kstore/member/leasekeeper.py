@@ -67,7 +67,7 @@ class LeaseKeeper:
         self._started = asyncio.Event()
         """Set when the clock of a lease starts."""
         fsm.on_granted = self._granted
-        fsm.on_revoked = self._leases.forget
+        fsm.on_revoked = lambda lease_id, _: self._leases.forget(lease_id)
 
     def leadership(self, leader: int, term: int, member: int) -> None:
         """Start or stop the lease clocks after a change of leader."""
@@ -126,8 +126,12 @@ class LeaseKeeper:
         return (command := ticket.command) is not None and command.action == Action.REVOKE
 
     def _describe(self, ticket: Ticket) -> None:
+        with_keys = ticket.guard != WITHOUT_KEYS
+        if with_keys and self._fsm.is_paused:  # `Lease.keys` may show a part of that write
+            self._tickets.retry(ticket, uncertain=False)
+            return
         try:
-            found = self.describe(ticket.body, with_keys=ticket.guard != WITHOUT_KEYS)
+            found = self.describe(ticket.body, with_keys=with_keys)
         except TooLarge as e:
             self._tickets.fail(ticket, e)
         else:

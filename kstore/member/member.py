@@ -129,6 +129,7 @@ class Member:
     def _listen(self) -> None:
         """Subscribe to the events of the parts."""
         self.fsm.on_changes = self._changed
+        self.fsm.writes.prepare = self.hub.prepare
         self.fsm.on_restore = self._restored
         self.fsm.on_member = self._address_changed
         self.fsm.auth.on_enabled = lambda: self.access.check_peers(self.connections)

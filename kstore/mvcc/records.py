@@ -30,8 +30,15 @@ class Place(NamedTuple):
         return Place._make(PLACE.unpack(row))
 
 
+def array_head(count: int) -> bytes:
+    """What precedes the items of a msgpack array."""
+    if count < len(_SHORT):
+        return _SHORT[count]
+    if count < 1 << 16:
+        return b'\xdc' + count.to_bytes(2, 'big')
+    return b'\xdd' + count.to_bytes(4, 'big')
+
+
 def pack_array(items: list[bytes]) -> bytes:
     """A msgpack array of packed items."""
-    n = len(items)
-    head = _SHORT[n] if n < 16 else b'\xdc' + n.to_bytes(2, 'big') if n < 65536 else b'\xdd' + n.to_bytes(4, 'big')
-    return head + b''.join(items)
+    return array_head(len(items)) + b''.join(items)

@@ -1,4 +1,4 @@
-"""Work that can pause, so that a long read does not keep a member from its heartbeats.
+"""Work that can pause, so that a long request does not keep a member from its heartbeats.
 
 Such work is a generator that yields the cost of what it has just done. The unit is a row, about two microseconds.
 The tables may change at every `yield`, so no scan may be open there.
@@ -11,6 +11,8 @@ from typing import Generic, TypeVar
 
 TURN_ROWS = 4_096
 """The cost at which work pauses for one event-loop iteration."""
+PAUSE = 1 << 62
+"""The cost that ends a turn of any length."""
 ROW_BYTES = 1024
 """The bytes of values that cost as much as a row."""
 LONG_READS_MAX = 4
@@ -29,11 +31,12 @@ class Job(Generic[T]):
     def __init__(self, steps: Steps[T]) -> None:
         self._steps = steps
 
-    def advance(self) -> bool:
-        """Do the work of one event-loop iteration, and return whether it is done."""
+    def advance(self, rows: int | None = None) -> bool:
+        """Do the work of one event-loop iteration, or of `rows`, and return whether it is done."""
+        rows = rows or TURN_ROWS
         cost = 0
         try:
-            while cost < TURN_ROWS:
+            while cost < rows:
                 cost += next(self._steps)
         except StopIteration as done:
             self.result = done.value
@@ -45,7 +48,7 @@ class Job(Generic[T]):
 
 
 def at_once(steps: Steps[T]) -> T:
-    """Do the work without a pause, as the state machine must."""
+    """Do the work without a pause."""
     job = Job(steps)
     while not job.advance():
         pass

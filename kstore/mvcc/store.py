@@ -12,12 +12,13 @@ Semantics: etcd's, see api/etcdserverpb/rpc.proto and server/storage/mvcc there.
 from __future__ import annotations
 
 import contextlib
+import copy
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 from struct import Struct
 
-from kstore.engine.layers import Engine, Table
+from kstore.engine.layers import Table, Tables
 from kstore.errors import Compacted, FutureRevision, Stopped
 from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
 from kstore.mvcc import select
@@ -65,7 +66,7 @@ def version_of(log_key: bytes, record: bytes) -> tuple[int, KeyValue]:
 class Store:
     """The versions of all keys. Writes belong to a transaction, see `kstore.mvcc.txn`."""
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Tables) -> None:
         self.engine = engine
         self.leases = LeaseBook()
         self._held: list[int] = []
@@ -94,6 +95,15 @@ class Store:
             self.leases.attach(raw[8:], _LEASE.unpack_from(raw)[0])
         self.whole = True
         """False while a snapshot replaces the tables, whose contents are inconsistent until then."""
+
+    def over(self, draft: Tables) -> Store:
+        """A store that writes to a draft of these tables, and counts its own revisions.
+
+        Both share the leases, so `Lease.keys` shows the draft's changes before they are committed.
+        """
+        twin = copy.copy(self)
+        twin.engine = draft
+        return twin
 
     def save(self) -> None:
         """Put the counters into the engine; before a flush and before a view."""
@@ -150,27 +160,22 @@ class Store:
         with self.holding(revision):
             yield Walk(self, key, end, Moment(revision))
 
-    def reading(self, query: RangeQuery, room: Room = FRAME) -> Steps[RangeResult]:
-        """Read a range of keys in steps. Raises what `check_revision` raises; BadRequest for an unknown sort."""
-        if self._is_one(query):
-            return self._one(query)
-        self.check_revision(query.revision)
-        select.check_sort(query)
-        revision = query.revision if query.revision > 0 else self.revision
-        with self.holding(revision):
-            return (yield from Reading(self, query, Moment(revision), room).result())
-
-    def range(self, query: RangeQuery, *, written: bool = False) -> RangeResult:
-        """`reading` without a pause.
+    def reading(self, query: RangeQuery, room: Room = FRAME, *, written: bool = False) -> Steps[RangeResult]:
+        """Read a range of keys in steps. Raises what `check_revision` raises; BadRequest for an unknown sort.
 
         written: from within a transaction that has already written something, at the revision after the present one.
         """
         if self._is_one(query):
             return self._one(query)
-        moment = Moment(query.revision if query.revision > 0 else self.revision + written)
         self.check_revision(query.revision)
         select.check_sort(query)
-        return at_once(Reading(self, query, moment, FRAME, writing=written).result())
+        revision = query.revision if query.revision > 0 else self.revision + written
+        with self.holding(revision):
+            return (yield from Reading(self, query, Moment(revision), room, writing=written).result())
+
+    def range(self, query: RangeQuery) -> RangeResult:
+        """`reading` without a pause."""
+        return at_once(self.reading(query))
 
     @staticmethod
     def _is_one(query: RangeQuery) -> bool:
@@ -189,23 +194,30 @@ class Store:
 
     def keys(self, key: bytes, end: bytes | None) -> list[bytes]:
         """Existing keys of a range, ascending."""
-        if end is None:
-            return [key] if self.engine.get(_KEYS, key) is not None else []
-        return [k for k, _ in self.engine.scan(_KEYS, key, None if end == NO_END else end)]
+        return [found for found in self.visit(key, end) if found is not None]
 
-    def leased(self, lease_id: int) -> Steps[list[bytes]]:
-        """The keys of a lease, ascending. Those that come or go meanwhile may be among them or not. Raises Stopped."""
-        prefix = start = _LEASE.pack(lease_id)
-        end = prefix_end(prefix)
-        keys: list[bytes] = []
+    def visit(self, key: bytes, end: bytes | None) -> Iterator[bytes | None]:
+        """The keys of a range, ascending, and None for each deleted one that is passed. Raises Stopped.
+
+        The reader may write and pause. A key that comes or goes meanwhile may be among them or not.
+        """
+        if end is None:
+            return iter([None if self.engine.get(_KEYS, key) is None else key])
+        return self._names(_KEYS, key, end)
+
+    def leased(self, lease_id: int) -> Iterator[bytes | None]:
+        """The keys of a lease, in the manner of `visit`."""
+        prefix = _LEASE.pack(lease_id)
+        return (name and name[len(prefix) :] for name in self._names(Table.LEASED, prefix, prefix_end(prefix)))
+
+    def _names(self, table: Table, start: bytes, end: bytes) -> Iterator[bytes | None]:
         while True:
             self.check_whole()
-            rows = list(islice(self.engine.visit(Table.LEASED, start, None if end == NO_END else end), BATCH_ROWS))
-            keys += [name[len(prefix) :] for name, row in rows if row is not None]
+            rows = list(islice(self.engine.visit(table, start, None if end == NO_END else end), BATCH_ROWS))
+            yield from [None if row is None else name for name, row in rows]
             if len(rows) < BATCH_ROWS:
-                return keys
+                return
             start = rows[-1][0] + b'\0'
-            yield len(rows)
 
     def record(self, log_key: bytes) -> bytes:
         """The log record of a version that a retained revision has."""
@@ -266,12 +278,11 @@ class Store:
         engine.put(_LOG, place[8:20], record)
         return Change(revision, key, record, sub)
 
-    def delete(self, key: bytes, revision: int, sub: int) -> Change | None:
-        """Write a tombstone at `revision`; None when there is no such key."""
+    def delete(self, key: bytes, revision: int, sub: int) -> Change:
+        """Write a tombstone at `revision` for a key that exists."""
         engine = self.engine
         raw = engine.get(_KEYS, key)
-        if raw is None:
-            return None
+        assert raw is not None, 'the caller has found the key'
         lease = PLACE.unpack(raw)[4]
         if lease:
             self._detach(key, lease)

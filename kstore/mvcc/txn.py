@@ -18,12 +18,14 @@ from kstore.errors import KeyNotFound, LeaseNotFound
 from kstore.model import Do, RangeQuery, Relation, Target
 from kstore.mvcc import select
 from kstore.mvcc.operations import IGNORE_LEASE, IGNORE_VALUE, PREV_KV, Compare, Delete, Put, Txn, check_key, parse_put
-from kstore.mvcc.records import Place, pack_array
+from kstore.mvcc.records import Place, array_head, pack_array
 from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.walk import Moment, Walk, cost_of
 from kstore.wire import LEVEL, pack, unpack
 
+DELETE_ROWS = 5
+"""What it costs to delete a key: see `kstore.mvcc.steps`."""
 _NIL = b'\xc0'
 _VALUE = int(Target.VALUE)
 _SWAP = (Target.MOD, Relation.EQUAL, Do.PUT.value, Do.RANGE.value)
@@ -53,10 +55,21 @@ _RELATION: dict[int, Callable[[Any, Any], bool]] = {
 }
 
 
-def holds(store: Store, compare: Compare) -> bool:
+def may_be_long(transaction: Txn) -> bool:
+    """Whether its work can grow with the store, because it has a range of keys or reads an old revision."""
+    for op in (*transaction.compares, *transaction.success, *transaction.failure):
+        if isinstance(op, Txn):
+            if may_be_long(op):
+                return True
+        elif not isinstance(op, Put) and (op.end is not None or (isinstance(op, RangeQuery) and op.revision)):
+            return True
+    return False
+
+
+def holds(store: Store, compare: Compare) -> Steps[bool]:
     """Whether every key of the compare's range satisfies it now."""
     if compare.end is not None:
-        return at_once(holds_at(store, compare, store.revision))
+        return (yield from holds_at(store, compare, store.revision))
     place = store.place(compare.key)
     if place is None:
         return _holds_for_none(compare)
@@ -66,7 +79,7 @@ def holds(store: Store, compare: Compare) -> bool:
 
 
 def holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
-    """`holds` in steps, at a revision that the caller holds."""
+    """`holds` at a revision that the caller holds."""
     walk = Walk(store, compare.key, compare.end, Moment(revision))
     is_empty = True
     while not walk.is_done:
@@ -98,23 +111,40 @@ def value_of(store: Store, key: bytes) -> bytes:
     return b'' if kv is None else unpack(kv)[1]
 
 
-def execute(store: Store, transaction: Txn, changes: list[Change]) -> bytes:
-    """Apply a transaction, and return its packed result. Raises what `check_steps` raises."""
-    branch = choose(store, transaction)
+def execute(transaction: Txn, store: Store, changes: list[Change]) -> Steps[bytes]:
+    """Apply a transaction, and return its packed result. Raises what `check_steps` raises.
+
+    This and the other writes in steps may pause only on a draft: see `kstore.state.writes`.
+    """
+    branch = yield from choose(store, transaction)
+    return (yield from _execute_branch(store, branch, changes))
+
+
+def refusal(store: Store, transaction: Txn) -> Steps[bytes | None]:
+    """What `execute` would return if the compares fail and the transaction then only reads; else None."""
+    if not all(isinstance(op, RangeQuery) for op in transaction.failure):
+        return None
+    branch = yield from choose(store, transaction)
+    if branch.succeeded:
+        return None
+    return (yield from _execute_branch(store, branch, []))
+
+
+def _execute_branch(store: Store, branch: Branch, changes: list[Change]) -> Steps[bytes]:
     check_steps(store, branch.steps)
-    results = run(store, branch.steps, changes)
-    return b'\x93' + pack(store.revision) + pack(branch.succeeded) + pack_array(results)
+    results = yield from _at_next_revision(store, branch.steps, changes)
+    return b''.join([b'\x93', pack(store.revision), pack(branch.succeeded), array_head(len(results)), *results])
 
 
-def choose(store: Store, transaction: Txn) -> Branch:
+def choose(store: Store, transaction: Txn) -> Steps[Branch]:
     """Evaluate the compares of a transaction, and of those that are nested in its chosen branch."""
-    branch, operations = Branch(True, []), transaction.success
+    branch = Branch(True, [])
     for compare in transaction.compares:
-        if not holds(store, compare):
-            branch.succeeded, operations = False, transaction.failure
+        if not (yield from holds(store, compare)):
+            branch.succeeded = False
             break
-    for op in operations:
-        branch.steps.append(choose(store, op) if isinstance(op, Txn) else op)
+    for op in transaction.success if branch.succeeded else transaction.failure:
+        branch.steps.append((yield from choose(store, op)) if isinstance(op, Txn) else op)
     return branch
 
 
@@ -160,29 +190,61 @@ def _check_puts(store: Store, steps: Sequence[Step]) -> list[RangeQuery]:
     return reads
 
 
-def run(store: Store, steps: Sequence[Step], changes: list[Change]) -> list[bytes]:
-    """Do checked steps at the next revision; one packed result each. The revision moves iff something changed."""
+def put(store: Store, op: Put, changes: list[Change]) -> bytes:
+    """Do a checked put at the next revision, and return its packed result."""
+    result = _put(store, op, store.revision + 1, changes, len(changes))
+    store.revision += 1
+    return result
+
+
+def delete(op: Delete, store: Store, changes: list[Change]) -> Steps[bytes]:
+    """Do a deletion outside a transaction, and return its packed result."""
+    (result,) = yield from _at_next_revision(store, [op], changes)
+    return result
+
+
+def delete_leased(store: Store, lease_id: int, changes: list[Change]) -> Steps[None]:
+    """Delete the keys of a lease at the next revision, if it has any."""
     first = len(changes)
-    results = _run(store, steps, store.revision + 1, changes, first)
+    for key in store.leased(lease_id):
+        if key is not None:
+            changes.append(store.delete(key, store.revision + 1, len(changes) - first))
+        yield DELETE_ROWS
+    if len(changes) > first:
+        store.revision += 1
+
+
+def run(store: Store, steps: Sequence[Step], changes: list[Change]) -> list[bytes]:
+    """Do checked steps without a pause, and return the packed result of each."""
+    return at_once(_at_next_revision(store, steps, changes))
+
+
+def _at_next_revision(store: Store, steps: Sequence[Step], changes: list[Change]) -> Steps[list[bytes]]:
+    """The revision moves only if something has changed."""
+    first = len(changes)
+    results = yield from _run(store, steps, store.revision + 1, changes, first)
     if len(changes) > first:
         store.revision += 1
     return results
 
 
-def _run(store: Store, steps: Sequence[Step], revision: int, changes: list[Change], first: int) -> list[bytes]:
+def _run(store: Store, steps: Sequence[Step], revision: int, changes: list[Change], first: int) -> Steps[list[bytes]]:
     results = []
     for op in steps:
         if isinstance(op, Put):
-            results.append(_put(store, op, revision, changes, first))
+            result = _put(store, op, revision, changes, first)
         elif isinstance(op, Delete):
-            results.append(_delete(store, op, revision, changes, first))
+            result = yield from _delete(store, op, revision, changes, first)
         elif isinstance(op, Branch):
-            inner = pack_array(_run(store, op.steps, revision, changes, first))
-            results.append(b'\x93' + pack(store.revision + (len(changes) > first)) + pack(op.succeeded) + inner)
+            inner = yield from _run(store, op.steps, revision, changes, first)
+            result = b'\x93' + pack(store.revision + (len(changes) > first)) + pack(op.succeeded) + pack_array(inner)
         elif len(changes) > first:
-            results.append(store.range(op, written=True)._replace(revision=revision).encode())
+            found = yield from store.reading(op, written=True)
+            result = found._replace(revision=revision).encode()
         else:
-            results.append(store.range(op).encode())
+            found = yield from store.reading(op)
+            result = found.encode()
+        results.append(result)
     return results
 
 
@@ -216,14 +278,17 @@ def _put(store: Store, op: Put, revision: int, changes: list[Change], first: int
     return b'\x92' + pack(revision) + previous
 
 
-def _delete(store: Store, op: Delete, revision: int, changes: list[Change], first: int) -> bytes:
-    previous = []
+def _delete(store: Store, op: Delete, revision: int, changes: list[Change], first: int) -> Steps[bytes]:
+    previous = bytearray()
     deleted = 0
-    for key in store.keys(op.key, op.end):
-        if op.flags & PREV_KV:
-            previous.append(store.current(key) or _NIL)
-        change = store.delete(key, revision, len(changes) - first)
-        if change is not None:
-            changes.append(change)
+    for key in store.visit(op.key, op.end):
+        if key is not None:
+            if op.flags & PREV_KV:
+                kv = store.current(key) or _NIL
+                previous += kv
+                yield cost_of(kv)
+            changes.append(store.delete(key, revision, len(changes) - first))
             deleted += 1
-    return b'\x93' + pack(store.revision + (len(changes) > first)) + pack(deleted) + pack_array(previous)
+        yield DELETE_ROWS
+    head = b'\x93' + pack(store.revision + (len(changes) > first)) + pack(deleted)
+    return head + array_head(deleted if previous else 0) + previous

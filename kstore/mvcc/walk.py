@@ -8,7 +8,7 @@ from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple, Protocol
 
-from kstore.engine.layers import Engine, Table
+from kstore.engine.layers import Table, Tables
 from kstore.model import NO_END, KeyValue
 from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE
 from kstore.mvcc.steps import ROW_BYTES, Steps
@@ -25,7 +25,7 @@ Row = tuple[bytes, bytes]
 class Versions(Protocol):
     """What a read needs of `kstore.mvcc.store.Store`."""
 
-    engine: Engine
+    engine: Tables
     revision: int
     remaining: dict[tuple[bytes, bytes | None, int], int]
 

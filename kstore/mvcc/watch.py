@@ -25,7 +25,10 @@ from typing import Any, NamedTuple, Protocol
 from kstore.errors import Compacted
 from kstore.model import NO_END, WatchFlag
 from kstore.mvcc.records import pack_array
+from kstore.mvcc.runs import Runs
+from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.store import Change, Store
+from kstore.mvcc.walk import cost_of
 from kstore.wire import Stream, frame, pack
 
 FRAGMENT_BYTES = 1024 * 1024
@@ -39,10 +42,23 @@ REST_S_MIN, REST_S_MAX = 0.001, 0.03
 """The shortest and longest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
 PENDING_BYTES_MAX = 256 * 1024
 """A pausing feed sends early once its pending events have this size."""
+PREPARE_PASSES = 3
+"""How often a large write looks for feeds that are new. It must end although watches keep beginning."""
 _SCAN_RECORDS = 20
 """The cost of starting to read history, in records read."""
 _NIL = b'\xc0'
 _PREV_KV, _NO_PUT, _NO_DELETE = int(WatchFlag.PREV_KV), int(WatchFlag.NO_PUT), int(WatchFlag.NO_DELETE)
+
+
+@dataclass(slots=True)
+class Fragments:
+    """The events that a large write has for one scope."""
+
+    parts: list[bytes] = field(default_factory=list)
+    """Results of `Encoding.fragment`."""
+    count: int = 0
+    first: int = 0
+    """The revision of the oldest event."""
 
 
 class Encoding:
@@ -58,6 +74,14 @@ class Encoding:
     def batch(self, feed: int, events: list[bytes], revision: int) -> Any:
         """What the listeners of a feed get for its events up to `revision`."""
         return encode_frames(feed_head(feed), events, revision)
+
+    def fragment(self, events: list[bytes]) -> bytes:
+        """Some events of one revision, as one piece."""
+        return pack_array(events)
+
+    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> Any:
+        """`batch` for events that are in pieces already."""
+        return _frames(feed_head(feed), fragments.parts, revision)
 
 
 class Scope(NamedTuple):
@@ -121,18 +145,49 @@ def encode_event(store: Store, change: Change, flags: int) -> bytes:
 
 def encode_frames(head: bytes, events: Iterable[bytes], revision: int) -> bytes:
     """Frames `[0, kind, id, revision, more, events]`; `head` is the packed `0, kind, id`."""
-    frames: list[bytes] = []
+    fragments: list[bytes] = []
     fragment: list[bytes] = []
     size = 0
-    head = b'\x96' + head + pack(revision)
     for event in events:
         if size + len(event) > FRAGMENT_BYTES and fragment:
-            frames.append(frame(head + b'\xc3' + pack_array(fragment)))
+            fragments.append(pack_array(fragment))
             fragment, size = [], 0
         fragment.append(event)
         size += len(event)
-    frames.append(frame(head + b'\xc2' + pack_array(fragment)))
+    fragments.append(pack_array(fragment))
+    return _frames(head, fragments, revision)
+
+
+def _frames(head: bytes, fragments: list[bytes], revision: int) -> bytes:
+    head = b'\x96' + head + pack(revision)
+    frames = [frame(head + b'\xc3' + fragment) for fragment in fragments[:-1]]
+    frames.append(frame(head + b'\xc2' + fragments[-1]))
     return b''.join(frames)
+
+
+def _fragments_for(scope: Scope, store: Store, runs: Runs) -> Steps[Fragments]:
+    found = Fragments()
+    for run in runs.within(scope.key, scope.end):
+        events: list[bytes] = []
+        size = 0
+        for change in run:
+            yield 1
+            if not scope.wants(change):
+                continue
+            event = scope.encoding.event(store, change, scope.flags)
+            if size + len(event) > FRAGMENT_BYTES and events:
+                found.parts.append(scope.encoding.fragment(events))
+                events = []
+                size = 0
+            events.append(event)
+            size += len(event)
+            found.count += 1
+            found.first = found.first or change.revision
+            yield cost_of(event)
+        if events:
+            found.parts.append(scope.encoding.fragment(events))
+        yield _SCAN_RECORDS
+    return found
 
 
 class Hub:
@@ -150,6 +205,7 @@ class Hub:
         self._ranges: dict[Feed, bytes] = {}
         """The feeds of more than one key, each with its end."""
         self._stale = False
+        self._prepared: tuple[Runs, dict[Scope, Fragments]] | None = None
         self._reporting: dict[Feed, None] = {}
         """The feeds that asked for progress notices."""
         self.on_unreported: Callable[[], None] = lambda: None
@@ -211,8 +267,33 @@ class Hub:
             node >>= 1
         return found
 
+    def prepare(self, draft: Store, changes: Sequence[Change]) -> Steps[None]:
+        """Encode the events of a large write before it is committed. The next `publish` must have just these."""
+        runs = yield from Runs.of(changes)
+        found: dict[Scope, Fragments] = {}
+        for _ in range(PREPARE_PASSES):
+            for scope in tuple(self._feeds):
+                if scope in self._feeds and scope not in found:
+                    found[scope] = yield from _fragments_for(scope, draft, runs)
+        self._prepared = runs, found
+
+    def _publish_prepared(self, runs: Runs, found: dict[Scope, Fragments], revision: int) -> None:
+        self._prepared = None
+        for feed in tuple(self._feeds.values()):
+            self._send(feed)
+        self.published = revision
+        self.on_unreported()
+        for scope, feed in tuple(self._feeds.items()):
+            fragments = found.get(scope) or at_once(_fragments_for(scope, self._store, runs))
+            if fragments.count:
+                feed.first = fragments.first
+                self._deliver(feed, scope.encoding.large_batch(feed.id, fragments, revision), fragments.count)
+
     def publish(self, changes: Sequence[Change], revision: int) -> None:
         """Give each feed its part of `changes` (whole revisions, in order)."""
+        if self._prepared is not None:
+            self._publish_prepared(*self._prepared, revision)
+            return
         self.published = revision
         if not self._feeds:
             return
@@ -266,9 +347,11 @@ class Hub:
         if not feed.pending:
             return
         events, feed.pending, feed.pending_bytes = feed.pending, [], 0
-        frames = feed.scope.encoding.batch(feed.id, events, self.published)
+        self._deliver(feed, feed.scope.encoding.batch(feed.id, events, self.published), len(events))
+
+    def _deliver(self, feed: Feed, frames: Any, events: int) -> None:
         feed.progress = self.published
-        self.events += len(events) * len(feed.listeners)
+        self.events += events * len(feed.listeners)
         for listener in tuple(feed.listeners):
             listener.deliver(frames, feed.first)
 

@@ -227,7 +227,9 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: in
         fsm = StoreFsm(engine)
         if fsm.applied_index < found.snapshot.index:
             raise BadRequest(f'{data_dir}: the tables end before the log begins; use another survivor, or a backup')
-        fsm.apply([e for e in found.entries if e.index > fsm.applied_index])
+        entries = [e for e in found.entries if e.index > fsm.applied_index]
+        while entries:
+            del entries[: len(fsm.apply(entries))]
         for other in {*fsm.members(), *confchange.members(found.snapshot.conf)} - {member}:
             engine.put(Table.MEMBERS, other.to_bytes(8, 'big'), b'')
         engine.put(Table.MEMBERS, member.to_bytes(8, 'big'), address.encode())

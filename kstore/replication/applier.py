@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 
 from kstore.raft.messages import Entry
@@ -19,6 +20,9 @@ class Applier:
         self.waiters: deque[tuple[int, Done, Trace | None]] = deque()
         self.term = 0
         """The term in which the waiters proposed. A later leader may replace their entries."""
+        self.is_paused = False
+        """Whether the state machine has stopped early. Nothing is applied until the node clears this."""
+        self._progressed = asyncio.Event()
 
     def expect(self, index: int, done: Done, trace: Trace | None = None) -> None:
         """Call `done` with the result of entry `index`. Indices must increase."""
@@ -27,13 +31,18 @@ class Applier:
         self.waiters.append((index, done, trace))
 
     def apply(self) -> None:
-        """Apply all committed entries, answer their proposers, then notify watches."""
-        if not self.committed:
+        """Apply committed entries until the state machine pauses, answer their proposers, then notify watches."""
+        entries = self.committed
+        if not entries or self.is_paused:
             return
-        entries, self.committed = self.committed, []
-        first, last = entries[0].index, entries[-1].index
-        self.passed(Phase.REPLICATE, last)
+        first = entries[0].index
+        self.passed(Phase.REPLICATE, entries[-1].index)
+        self.is_paused = True  # if the state machine raises, no entry may run a second time
         results = self._fsm.apply(entries)
+        last = first + len(results) - 1
+        self.committed = entries[len(results) :]
+        self.is_paused = bool(self.committed)
+        self._progressed.set()
         waiters = self.waiters
         while waiters and waiters[0][0] <= last:
             index, done, trace = waiters.popleft()
@@ -41,6 +50,12 @@ class Applier:
                 self._tracer.end(trace)
             done(results[index - first])
         self._fsm.publish()
+
+    async def drained(self) -> None:
+        """Wait until the node has applied all committed entries."""
+        while self.committed:
+            self._progressed.clear()
+            await self._progressed.wait()
 
     def passed(self, phase: Phase, last: int) -> None:
         """Record in their traces that the entries up to `last` have completed `phase`."""

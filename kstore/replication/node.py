@@ -4,7 +4,7 @@ Messages, proposals and reads are queued. `Node._iterate` feeds them to the core
 
 1. `Traffic` sends the appends, so that followers write while the leader does.
 2. `LogWriter` writes and syncs the entries, then releases the acknowledgements.
-3. `Applier` applies committed entries and answers their proposers.
+3. `Applier` applies committed entries and answers their proposers. A long one takes several iterations.
 
 The core reports an entry as committed only after the local disk has confirmed it, so it can be applied at once.
 """
@@ -66,6 +66,7 @@ class Node:
         self._timers: Timers | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._next_iteration: asyncio.Handle | None = None
+        self._resumption: asyncio.Handle | None = None
         self._failure: asyncio.Future[None] | None = None
         self._inbox: list[Message] = []
         self._proposals: list[tuple[bytes, Done, Trace | None]] = []
@@ -149,11 +150,18 @@ class Node:
             if index := cut_point(core.log, self.config, self._fsm):
                 self.writer.cut(core, index)
             timers.arm()
+            if self._applier.is_paused and self._resumption is None:
+                self._resumption = asyncio.get_running_loop().call_later(self.config.apply_pause_s, self._resume)
         except Exception as e:
             self.writer.unsynced.clear()  # a write that may have failed must never be confirmed
             died = tasks.Died(f'raft: {e}')
             died.__cause__ = e
             self._failure.set_exception(died)
+
+    def _resume(self) -> None:
+        self._resumption = None
+        self._applier.is_paused = False
+        self._iterate()
 
     def _feed(self, core: RaftCore) -> None:
         """Give the core the queued messages, proposals and reads."""
@@ -185,7 +193,7 @@ class Node:
                 self._applier.apply()
                 return
             if not self.writer.flush(core):
-                if self._applier.committed:
+                if self._applier.committed and not self._applier.is_paused:
                     self._schedule()
                 return
 

@@ -37,6 +37,9 @@ class Fsm(Protocol):
 
         Indices are consecutive from `applied_index + 1`. A command that the state refuses is a *result* (an exception
         instance, say), not a raise: raising ends the process.
+
+        It may stop early, so that a long command leaves time for heartbeats. It then returns fewer results, or none,
+        and the next call must begin with the first entry that has none. No part of that entry is in the state yet.
         """
 
     def publish(self) -> None:
@@ -123,3 +126,5 @@ class NodeConfig:
     heartbeat_ticks: int = 2
     log_keep_entries: int = LOG_KEEP_ENTRIES
     log_keep_bytes: int = LOG_KEEP_BYTES
+    apply_pause_s: float = 0.0
+    """The time between two turns of a long command. On virtual time it stands for the work."""

@@ -68,6 +68,10 @@ class Traffic:
         if m.to in self._senders or self._group is None:
             return
         self._applier.apply()  # the core counts every entry that it has handed out as applied
+        if self._applier.committed:  # a long command is under way; the core asks again after a heartbeat
+            core.report_snapshot(m.to, ok=False)
+            self._wake()
+            return
         meta = SnapshotMeta(core.log.applied, core.log.term(core.log.applied), core.conf)
         sender = self._senders[m.to] = Sender(m, meta, self._transport.send)
         tasks.start(self._group, f'raft snapshot to {m.to}', self._stream(core, m.to, sender, self._fsm.snapshot()))
@@ -126,7 +130,8 @@ class Traffic:
 
     async def install_received(self, meta: SnapshotMeta) -> None:
         """Replace the state machine's contents with the snapshot that the core has accepted."""
-        self._applier.apply()
+        self._wake()
+        await self._applier.drained()
         complete = await self._files.disk.offload(self._files.completed)
         if complete is None or complete[0] != meta:
             raise LogCorrupt(f'snapshot {meta.index} was announced, but its files are not there')

@@ -9,29 +9,26 @@ they stand for (see kstore.engine.layers). The snapshot is those tables as a str
 
 from __future__ import annotations
 
+import contextlib
 import zlib
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
+from functools import partial
 from typing import Any
-
-import structlog
 
 from kstore import wire
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
 from kstore.errors import BadRequest, Corrupt, LeaseExists, LeaseNotFound, Outdated, Refused, StoreError, TooLarge
-from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
+from kstore.mvcc.steps import Job, Steps, at_once
 from kstore.mvcc.store import Change, Store
 from kstore.raft.messages import Entry, SnapshotMeta
 from kstore.state import auth
 from kstore.state.session import Sessions
+from kstore.state.writes import LongWrites, empty_leases
 from kstore.wire import LEVEL, pack
 
-log = structlog.get_logger('kstore.state')
-
-LARGE_WRITE_KEYS = 5_000
-"""A command that changes more keys is logged. It is one atomic write, and takes about as long as a heartbeat."""
 ALARMS_MAX = 256
 """Alarms raised by hand; one more is refused."""
 SNAPSHOT_CHUNK_BYTES = 512 * 1024
@@ -65,10 +62,11 @@ class StoreFsm:
         self.on_restore: Callable[[], None] = lambda: None
         """Called when the whole state was replaced: watches start over from history."""
         self.on_granted: Callable[[int], None] = lambda lease_id: None
-        self.on_revoked: Callable[[int], None] = lambda lease_id: None
+        self.on_revoked: Callable[[int, int], None] = lambda lease_id, revision: None
+        """Called with a lease that has ended, and the revision from which its keys are gone."""
         self.on_member: Callable[[], None] = lambda: None
         """Called when `members` changed."""
-        self._handlers: dict[int, Callable[..., bytes]] = {
+        self._handlers: dict[int, Callable[..., bytes | Steps[bytes]]] = {
             Action.TXN: self._txn,
             Action.PUT: self._put,
             Action.DELETE: self._delete,
@@ -84,7 +82,11 @@ class StoreFsm:
             Action.ALARM: self._alarm,
             Action.DESCRIBE: self._describe,
         }
-        self._changes: list[Change] = []
+        self.writes = LongWrites(engine, self.store)
+        self._paused: Job[bytes] | None = None
+        """The long write of the entry after `applied_index`."""
+        self.turn_rows: int | None = None
+        """The work after which a long write pauses, if not the usual."""
         self.chunk_bytes = SNAPSHOT_CHUNK_BYTES
 
     def _load(self) -> None:
@@ -101,11 +103,28 @@ class StoreFsm:
     def durable_index(self) -> int:
         return self.engine.durable_index
 
+    @property
+    def is_paused(self) -> bool:
+        """Whether a long write has begun and not ended."""
+        return self._paused is not None
+
     def apply(self, entries: Sequence[Entry]) -> list[bytes | None]:
-        """Apply committed entries in order, and return their packed results; None for an entry that is no command."""
-        results = [None if e.kind or not e.data else self._command(e.data, e.index) for e in entries]
-        if entries:
-            self._applied = entries[-1].index
+        """Apply committed entries in order, and return their packed results; None for an entry that is no command.
+
+        It stops early at a long write: see `Fsm.apply`.
+        """
+        results: list[bytes | None] = []
+        if self._paused is None:
+            for entry in entries:
+                result = None if entry.kind or not entry.data else self._command(entry.data, entry.index)
+                if self.is_paused:
+                    break
+                results.append(result)
+        elif self._paused.advance(self.turn_rows):
+            results.append(self._paused.result)
+            self._paused = None
+        if results:
+            self._applied = entries[len(results) - 1].index
             self.on_applied()
         if self.engine.full:
             self.on_full()
@@ -113,11 +132,13 @@ class StoreFsm:
 
     def publish(self) -> None:
         """Notify the watches of the changes that were applied."""
-        if self._changes:
-            changes, self._changes = self._changes, []
+        changes = self.writes.changes
+        if changes:
+            self.writes.changes = []
             self.on_changes(changes, self.store.revision)
 
-    def _command(self, data: bytes, index: int) -> bytes:
+    def _command(self, data: bytes, index: int) -> bytes | None:
+        """The result; None if the command has paused. Its session may then be saved, because `begin` is idempotent."""
         try:
             command = Command.decode(data)
             if self.level == 1 and (command.action > _OF_LEVEL_1 or command.caller):
@@ -128,21 +149,37 @@ class StoreFsm:
                     return known
         except StoreError as e:
             return wire.failure(e)
-        before = len(self._changes)
+        before = len(self.writes.changes)
         try:
             if self.auth.accounts.enabled and (command.client or command.caller):
                 self.auth.check_command(command)
-            result = b'\x00' + self._handlers[command.action](*command.arguments)
+            body = self._handlers[command.action](*command.arguments)
         except Corrupt:
             raise  # of this member alone, so it is no result
         except StoreError as e:
-            result = wire.failure(e)
+            return self._record(command, wire.failure(e))
         except TypeError as e:  # the wrong number of arguments, which python finds before the handler starts
-            if len(self._changes) != before:
+            if len(self.writes.changes) != before:
                 raise
-            result = wire.failure(BadRequest(f'malformed command: {e}'))
-        if len(self._changes) - before > LARGE_WRITE_KEYS:
-            log.warning('one write changed many keys, and all other work waited', keys=len(self._changes) - before)
+            return self._record(command, wire.failure(BadRequest(f'malformed command: {e}')))
+        if isinstance(body, bytes):
+            return self._record(command, b'\x00' + body)
+        job = Job(self._long_command(command, body))
+        if job.advance(self.turn_rows):
+            return job.result
+        self._paused = job
+        return None
+
+    def _long_command(self, command: Command, body: Steps[bytes]) -> Steps[bytes]:
+        try:
+            result = wire.success((yield from body))
+        except Corrupt:
+            raise
+        except StoreError as e:
+            result = wire.failure(e)
+        return self._record(command, result)
+
+    def _record(self, command: Command, result: bytes) -> bytes:
         if command.client:
             self.sessions.record(command.client, command.sequence, result)
         return result
@@ -153,21 +190,27 @@ class StoreFsm:
         operation = operations.parse_put(key, value, lease, flags, level=self.level)
         if lease or flags:
             txn.check_put(self.store, operation)
-        return txn.run(self.store, (operation,), self._changes)[0]
+        return txn.put(self.store, operation, self.writes.changes)
 
-    def _delete(self, key: Any, end: Any = None, flags: Any = 0) -> bytes:
-        return txn.run(self.store, (operations.parse_delete(key, end, flags, level=self.level),), self._changes)[0]
+    def _delete(self, key: Any, end: Any = None, flags: Any = 0) -> bytes | Steps[bytes]:
+        operation = operations.parse_delete(key, end, flags, level=self.level)
+        if operation.end is not None:
+            return self.writes.run(partial(txn.delete, operation))
+        return at_once(txn.delete(operation, self.store, self.writes.changes))
 
-    def _txn(self, compares: Any, success: Any, failure: Any) -> bytes:
+    def _txn(self, compares: Any, success: Any, failure: Any) -> bytes | Steps[bytes]:
         if (change := txn.swap(self.store, compares, success, failure, self.level)) is not None:
-            self._changes.append(change)
+            self.writes.changes.append(change)
             return pack((change.revision, True, ((change.revision, None),)))
-        return txn.execute(self.store, operations.parse(compares, success, failure, level=self.level), self._changes)
+        transaction = operations.parse(compares, success, failure, level=self.level)
+        if txn.may_be_long(transaction):
+            return self.writes.run(partial(txn.execute, transaction))
+        return at_once(txn.execute(transaction, self.store, self.writes.changes))
 
     def refusal(self, data: bytes) -> bytes | None:
         """The result of a transaction whose compares fail in the current state and which then only reads; else None.
 
-        Only for a first try, and only after a read round: see kstore.member.contention.
+        Only for a first try with short reads, and only after a read round: see kstore.member.contention.
         """
         try:
             command = Command.decode(data)
@@ -175,11 +218,8 @@ class StoreFsm:
                 return None
             transaction = operations.parse(*command.arguments, level=self.level)
             self.auth.check_txn(command.caller, transaction)
-            if all(txn.holds(self.store, c) for c in transaction.compares):
-                return None
-            if not all(isinstance(op, RangeQuery) for op in transaction.failure):
-                return None
-            return wire.success(txn.execute(self.store, transaction, []))
+            with contextlib.closing(Job(txn.refusal(self.store, transaction))) as job:
+                return wire.success(job.result) if job.advance() and job.result is not None else None
         except (StoreError, TypeError):
             return None  # applying the command reports the error
 
@@ -202,28 +242,22 @@ class StoreFsm:
         self.on_granted(lease_id)
         return pack([lease_id, ttl_s])
 
-    def _revoke(self, lease_id: Any) -> bytes:
+    def _revoke(self, lease_id: Any) -> Steps[bytes]:
         if operations.check_lease(lease_id) not in self.store.leases:
             raise LeaseNotFound('requested lease not found')
-        self._end_leases([lease_id])
-        return pack([self.store.revision])
+        return self._end_leases([lease_id])
 
-    def _expire(self, lease_ids: Any) -> bytes:
+    def _expire(self, lease_ids: Any) -> Steps[bytes]:
         if not isinstance(lease_ids, list):
             raise BadRequest('leases must be a list')
-        for lease_id in lease_ids:  # each lease's keys go in one revision of their own
-            if type(lease_id) is int and lease_id in self.store.leases:
-                self._end_leases([lease_id])
-        return pack([self.store.revision])
+        return self._end_leases([lease for lease in lease_ids if type(lease) is int and lease in self.store.leases])
 
-    def _end_leases(self, lease_ids: Sequence[int]) -> None:
-        for lease_id in lease_ids:
-            lease = self.store.leases.get(lease_id)
-            assert lease is not None, 'the caller looked'
-            deletions = [operations.Delete(key, None, 0) for key in sorted(lease.keys)]
-            txn.run(self.store, deletions, self._changes)
+    def _end_leases(self, lease_ids: Sequence[int]) -> Steps[bytes]:
+        revisions = yield from self.writes.run(partial(empty_leases, lease_ids))
+        for lease_id, revision in revisions.items():
             self.store.drop_lease(lease_id)
-            self.on_revoked(lease_id)
+            self.on_revoked(lease_id, revision)
+        return pack([self.store.revision])
 
     def _checkpoint(self, pairs: Any) -> bytes:
         if not isinstance(pairs, list) or not all(isinstance(p, list) and len(p) == 2 for p in pairs):

@@ -104,6 +104,7 @@ class Sessions:
 
     def record(self, client: int, sequence: int, result: bytes) -> None:
         session = self._sessions[client]
+        self._dirty.add(client)  # a long write's session may have been saved since `begin`
         session.results[sequence] = result
         session.size += len(result)
         self.size += len(result)

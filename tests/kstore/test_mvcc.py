@@ -280,7 +280,7 @@ def test_a_range_can_be_sorted_and_filtered(store: Store):
 
 
 def transact(store: Store, compares: list[Any], success: list[Any], failure: list[Any]) -> tuple[bool, list[Any]]:
-    _, good, results = unpack(txn.execute(store, operations.parse(compares, success, failure), []))
+    _, good, results = unpack(at_once(txn.execute(operations.parse(compares, success, failure), store, [])))
     return good, results
 
 

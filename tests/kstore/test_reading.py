@@ -31,7 +31,7 @@ async def change(store: Store, rng: random.Random) -> None:
     """Write one revision, and perhaps flush, compact and sweep."""
     store.revision += 1
     for sub, key in enumerate(rng.sample(KEYS, 3)):
-        if rng.random() < 0.3:
+        if rng.random() < 0.3 and store.place(key):
             store.delete(key, store.revision, sub)
         else:
             store.put(key, rng.randbytes(rng.randrange(2)) * 20, 0, store.revision, sub)

@@ -33,7 +33,8 @@ world.
 Odd `store` seeds add split brains, paused leaders, full tables, small history slices and quick disks. Three in ten of
 them use long leases, and three in ten make all clients swap one key. Even `raft` seeds add late duplicates and small
 appends. Two of seven `store` seeds use long keys and nested transactions, which must wait until the store has raised
-its level. In three of eleven the members rest whenever nothing is in flight.
+its level. In three of eleven the members rest whenever nothing is in flight. In four of thirteen, ends of leases and
+transactions that delete are long writes, which pause.
 
 A checker sees only the clients' history (`history.py`) and the members' record (`ledger.py`). The checkers are tested
 on histories that are known to be wrong, and the linearizability search is compared with brute force.

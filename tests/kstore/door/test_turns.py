@@ -1,9 +1,10 @@
-"""No read keeps a member from its heartbeats. The tests count the rows that it visits in one event-loop iteration."""
+"""No request keeps a member from its heartbeats. The tests count the rows it visits in one event-loop iteration."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -11,8 +12,9 @@ from structlog.testing import capture_logs
 
 from kcore.etcd import messages as pb
 from kstore.engine.memory import MemoryBackend
-from kstore.model import RangeQuery, SortOrder, SortTarget
+from kstore.model import Do, RangeQuery, SortOrder, SortTarget
 from tests.kstore.door.simulated import simulated
+from tests.sim.kstore.ledger import dump
 
 KEYS = 2_560
 ROWS_MAX = 1_500
@@ -101,7 +103,6 @@ async def test_a_long_read_leaves_room_for_other_work(store, monkeypatch):
 async def test_a_large_deletion_does_not_slow_down_those_who_read_past_it(store, monkeypatch):
     etcd, native = await store.etcd(), await store.native()
     await load(etcd)
-    monkeypatch.setattr('kstore.state.fsm.LARGE_WRITE_KEYS', KEYS - 1)
     with capture_logs() as logs:
         deleted = (await etcd.call('KV/DeleteRange', **ALL)).header.revision
     assert [entry['keys'] for entry in logs if 'many keys' in entry['event']] == [KEYS], logs
@@ -133,3 +134,94 @@ async def test_a_large_deletion_does_not_slow_down_those_who_read_past_it(store,
     await asyncio.sleep(2)
     assert [change.key for change in store.member.store.history(0, deleted + 3)] == [b'z', b'z']
     assert not store.member.store.range(RangeQuery(b'k', b'l', revision=deleted + 1)).total
+
+
+@pytest.mark.parametrize('ending', ['delete', 'txn', 'revoke', 'expiry'])
+@simulated()
+async def test_a_long_write_and_its_events_leave_room_for_other_work(store, monkeypatch, ending):
+    monkeypatch.setattr('kstore.mvcc.watch.FRAGMENT_BYTES', 10_000)
+    etcd = await store.etcd()
+    native = await store.native()
+    await etcd.call('Lease/LeaseGrant', ID=1, TTL=10)
+    await load(etcd, lease=1)
+    watch = etcd.stream('Watch/Watch')
+    watch.send(create_request=ALL | {'prev_kv': True})
+    await watch.read()
+    turns = Turns(monkeypatch)
+
+    async def delete_all() -> pb.WatchResponse:
+        if ending == 'delete':
+            await etcd.call('KV/DeleteRange', **ALL)
+        elif ending == 'txn':
+            await native.txn([], [[Do.PUT, b'a', b''], [Do.RANGE, b'k', b'l']])
+            await etcd.call('KV/Txn', compare=[ALL | {'version': 1}], success=[{'request_delete_range': ALL}])
+        elif ending == 'revoke':
+            await etcd.call('Lease/LeaseRevoke', ID=1)
+        return await watch.read()
+
+    keys = [b'k/%05d' % n for n in range(KEYS)]
+    async with native.watch(keys[5], keys[-5], prev_kv=True) as batches:
+        response = await turns.of(ending, delete_all())
+        assert [event.prev_kv.key for event in response.events] == keys
+        assert [event.prev.key for event in (await anext(batches)).events] == keys[5:-5]
+    assert turns.too_long == {}
+
+
+def slow_down(member) -> None:
+    """Let a deletion of all keys take many election timeouts."""
+    member.node.config = replace(member.node.config, apply_pause_s=0.1)
+    member.fsm.turn_rows = 400
+
+
+async def begin_deletion(member, etcd) -> asyncio.Task[pb.DeleteRangeResponse]:
+    deletion = asyncio.create_task(etcd.call('KV/DeleteRange', **ALL))
+    await asyncio.sleep(0.5)
+    assert member.fsm.is_paused
+    return deletion
+
+
+@simulated(3, request_timeout_s=30)
+async def test_during_a_long_write_the_leader_stays_and_no_reader_sees_a_part_of_it(store):
+    etcd = await store.etcd()
+    await load(etcd)
+    term = store.member.node.term
+    for machine in store.machines:
+        slow_down(machine.member)
+    deletion = await begin_deletion(store.member, etcd)
+    assert (await etcd.call('KV/Range', **ONE, serializable=True)).count == KEYS
+    watch = etcd.stream('Watch/Watch')
+    watch.send(create_request=ALL)
+    await watch.read()
+    assert (await etcd.call('KV/Range', **ONE)).count == 0
+    assert (await deletion).deleted == len((await watch.read()).events) == KEYS
+    assert {machine.member.node.term for machine in store.machines} == {term}
+
+
+@pytest.mark.parametrize('slow_one', ['sender', 'receiver'])
+@simulated(3, request_timeout_s=30)
+async def test_a_snapshot_waits_for_a_long_write(store, slow_one):
+    etcd = await store.etcd()
+    await load(etcd)
+    behind = store.follower
+
+    async def fall_behind() -> None:
+        store.isolate(behind)
+        for _ in range(30):
+            await etcd.call('KV/Put', key=b'a')
+        await asyncio.sleep(1)
+        assert store.member.node.status().first > behind.member.node.status().last + 1
+        store.world.net.break_connections(behind.host.name)  # they still hold the entries
+
+    if slow_one == 'sender':
+        await fall_behind()
+    slow = store.member if slow_one == 'sender' else behind.member
+    slow_down(slow)
+    slow.fsm.turn_rows = 150
+    deletion = await begin_deletion(slow, etcd)
+    if slow_one == 'receiver':
+        await fall_behind()
+    store.world.net.heal()
+    await deletion
+    await asyncio.sleep(12)
+    await store.bury()
+    assert dump(behind.member.fsm) == dump(store.member.fsm)

@@ -192,9 +192,9 @@ def _txn(compares: Sequence[Any], success: Sequence[Any]) -> dict[str, Any]:
 def _operation(kind: int, first: Any, second: Any, *_: Any) -> dict[str, Any]:
     if kind == Do.TXN:
         return {'request_txn': _txn(first, second)}
-    return (
-        {'request_put': {'key': first, 'value': second}} if kind == Do.PUT else {'request_delete_range': {'key': first}}
-    )
+    if kind == Do.PUT:
+        return {'request_put': {'key': first, 'value': second}}
+    return {'request_delete_range': {'key': first, 'range_end': second}}
 
 
 def _key_value(kv: pb.KeyValue) -> KeyValue:

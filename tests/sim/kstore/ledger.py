@@ -55,7 +55,7 @@ class Ledger:
 
         def applied(entries: Sequence[Entry]) -> list[bytes | None]:
             results = apply(entries)
-            for e, result in zip(entries, results, strict=True):
+            for e, result in zip(entries[: len(results)], results, strict=True):
                 if e.index not in self.entries:
                     self._checkpoints(e)
                 told = (e.term, hashlib.sha256(e.data).digest(), result)
@@ -70,9 +70,9 @@ class Ledger:
             self._events(member, changes)
             changed(changes, revision)
 
-        def on_revoked(lease: int) -> None:
-            self.ended.setdefault(lease, Ended(fsm.store.revision, self.now(), self.clock()))
-            revoked(lease)
+        def on_revoked(lease: int, revision: int) -> None:
+            self.ended.setdefault(lease, Ended(revision, self.now(), self.clock()))
+            revoked(lease, revision)
 
         fsm.apply, fsm.on_changes, fsm.on_revoked = applied, on_changes, on_revoked  # type: ignore[method-assign]
 

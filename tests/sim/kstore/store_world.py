@@ -120,6 +120,10 @@ class StoreWorld:
                 machine.host.disk.prompt = prompt.random() < 0.5
         self.level_2 = seed % 7 in (2, 3) and faults is None
         """Whether the clients use long keys and nested transactions."""
+        self.apply_pause_s = 0.0
+        """If set, transactions delete ranges, and each step of a long write takes this time."""
+        if seed % 13 in (1, 2, 3, 8) and faults is None:
+            self.apply_pause_s = random.Random(f'pauses {seed}').choice([0.001, 0.004, 0.012])
         self.clients = 0
         self.changes: list[float] = []
         self.dark: list[float] = []
@@ -159,6 +163,10 @@ class StoreWorld:
         env.disk.mkdir(config.data_dir)
         member = Member(config, env, Engine(MemoryBackend(machine.image)))
         member.node.config = replace(member.node.config, log_keep_entries=machine.keep_entries)
+        if self.apply_pause_s:
+            member.node.config = replace(member.node.config, apply_pause_s=self.apply_pause_s)
+            member.fsm.turn_rows = 3 * machine.id  # members must agree wherever each of them pauses
+            member.fsm.writes.large_keys = machine.id % 3
         if self.sleepy:
             member.node._raft_config = replace(member.node._raft_config, entry_ticks=0)
         if not self.local:
@@ -339,6 +347,7 @@ class StoreWorld:
             self.start(machine)
         until = loop.time() + seconds
         work = self.work = Workload(self.history, self.rng, until, self.pace, contended=self.contended)
+        work.ranged = bool(self.apply_pause_s)
         if self.level_2:
             work.use_level_2()
         async with contextlib.AsyncExitStack() as stack:

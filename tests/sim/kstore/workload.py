@@ -47,6 +47,8 @@ class Workload:
         self.contended = contended
         """Whether all clients swap the same key most of the time."""
         self.names, self.leased, self.nested = KEYS, LEASED, False
+        self.ranged = False
+        """Whether transactions delete a key as a range."""
         self.stop_watching = asyncio.Event()
         self._written = 0
         self._known: dict[bytes, int] = {}
@@ -137,8 +139,9 @@ class Workload:
         compares = ((key, self._known.get(key, 0)),)
         op = self.history.begin(name, 'txn', compares, writes)
         conditions = [[k, None, int(Target.MOD), int(Relation.EQUAL), mod] for k, mod in compares]
+        end = other + b'\0' if self.ranged else None
         steps: list[Any] = [
-            [int(Do.PUT), w[1], w[2], 0] if w[0] == 'put' else [int(Do.DELETE), w[1], None, 0] for w in writes
+            [int(Do.PUT), w[1], w[2], 0] if w[0] == 'put' else [int(Do.DELETE), w[1], end, 0] for w in writes
         ]
         if self.nested:  # the inner compare sees the key as it was before the first write
             steps[1] = [int(Do.TXN), conditions, [steps[1]], []]

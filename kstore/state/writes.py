@@ -1,0 +1,60 @@
+"""The writes that may take long: transactions with ranges, and the ends of leases.
+
+Such a write runs in steps on a draft of the store, and its last step commits the draft. Until then reads, flushes and
+snapshots see the state before it. No other command is applied meanwhile, so the pauses cannot change its result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import structlog
+
+from kstore.engine.draft import Draft
+from kstore.engine.layers import Engine
+from kstore.mvcc import txn
+from kstore.mvcc.steps import PAUSE, Steps, T
+from kstore.mvcc.store import Change, Store
+
+log = structlog.get_logger('kstore.state')
+
+LARGE_WRITE_KEYS = 1_000
+"""A write that changes more keys is logged, and its events are encoded in steps."""
+
+
+class LongWrites:
+    """Runs such writes, one at a time, and collects the changes of all writes for the watches."""
+
+    def __init__(self, engine: Engine, store: Store) -> None:
+        self._engine = engine
+        self._store = store
+        self.changes: list[Change] = []
+        """The changes that are applied and not published yet."""
+        self.large_keys = LARGE_WRITE_KEYS
+        self.prepare: Callable[[Store, Sequence[Change]], Steps[None]] | None = None
+        """Gets the draft and the changes of a large write just before its commit: see `Hub.prepare`."""
+
+    def run(self, write: Callable[[Store, list[Change]], Steps[T]]) -> Steps[T]:
+        """Run a write atomically. It gets the store to change, and a list for its changes."""
+        tables = Draft(self._engine)
+        draft = self._store.over(tables)
+        changes: list[Change] = []
+        result = yield from write(draft, changes)
+        if len(changes) > self.large_keys:
+            log.info('one write changed many keys, and later requests waited', keys=len(changes))
+            yield PAUSE  # earlier changes are published now, so that these are published alone
+            if self.prepare is not None:
+                yield from self.prepare(draft, changes)
+        tables.commit()
+        self._store.revision = draft.revision
+        self.changes = self.changes + changes if self.changes else changes
+        return result
+
+
+def empty_leases(lease_ids: Sequence[int], store: Store, changes: list[Change]) -> Steps[dict[int, int]]:
+    """Delete the keys of each lease in a revision of its own. Returns the store's revision after each lease."""
+    revisions = {}
+    for lease_id in lease_ids:
+        yield from txn.delete_leased(store, lease_id, changes)
+        revisions[lease_id] = store.revision
+    return revisions
