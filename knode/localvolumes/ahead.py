@@ -18,8 +18,10 @@ FILE_SYSTEMS = {b'ext4', b'xfs'}
 """Where the first write through a memory map after a sync sets the time of change. On tmpfs and NFS it need not."""
 
 
-def is_possible(directory: str) -> bool:
-    """Whether the directory's file system is one of FILE_SYSTEMS. Source: proc_pid_mountinfo(5)."""
+def is_useful(directory: str) -> bool:
+    """Whether the directory's file system is one of FILE_SYSTEMS, and lacks reflinks. Source: proc_pid_mountinfo(5)."""
+    if trees.has_reflinks(directory):
+        return False
     device = os.stat(directory).st_dev
     number = b'%d:%d' % (os.major(device), os.minor(device))
     mounts = (line.split() for line in host.read_file('/proc/self/mountinfo').splitlines())
@@ -42,7 +44,9 @@ class Ahead:
             if is_large and found.st_ino not in self._by_inode and host.wall_ns() - found.st_ctime_ns >= SETTLED_NS:
                 with trees.opened(entry.pinned) as fd:
                     os.fdatasync(fd)
-                trees.copy_content(entry, f'{self._directory}/{_name(found)}')
+                draft = f'{self._directory}/{found.st_ino}-draft'  # a half copy must not have the name of a whole one
+                trees.copy_content(entry, draft)
+                os.rename(draft, f'{self._directory}/{_name(found)}')
                 self._by_inode[found.st_ino] = _name(found)
 
     def copy_content(self, entry: trees.Entry, new: str) -> None:

@@ -6,7 +6,6 @@ whose copy does not fit is sent during the pause. One that no pod has is sent fr
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import fcntl
 import tempfile
@@ -17,7 +16,7 @@ from kcore.env import Env, is_full
 from kcore.meta.objects import Obj
 from knode.localvolumes import trees
 from knode.localvolumes.operations import COPY_ATTEMPTS, SCRATCH
-from knode.localvolumes.pause import POLL_S, Pause, PauseFailed, users_of
+from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import Call, Store, perform
 
 OUTSIDER = 'something that is not paused has written to it'
@@ -39,75 +38,51 @@ class Export:
         self._receiver = receiver
         self._env = env
         self._pause_max_s = pause_max_s
-        self._unpaused = ''
-        """Why the pods are not paused although they should be."""
 
     async def run(self, names: Sequence[str]) -> None:
         """Send the volumes, in any order. Raises OSError."""
-        mounted = {self._store.data(name): name for name in names}
-        users = [user for node in self._store.agents() for user in users_of(node, mounted, self._env).values()]
-        in_use = {mounted[volume] for user in users for volume in user.volumes}
-        if in_use:
+        pauser = Pauser(self._store, names, self._env, limit_s=self._pause_max_s)
+        if pauser.in_use:
             async with self._scratch() as scratch:
-                await self._send_from_one_moment(sorted(in_use), scratch)
-        self._unpaused = ''
+                await self._send_from_one_moment(pauser, scratch)
         for name in names:
-            if name not in in_use:
-                await self._send_in_place(name, None)
+            if name not in pauser.in_use:
+                await self._finish(name, await self._send_in_place(name, None))
 
-    async def _send_from_one_moment(self, names: list[str], scratch: str) -> None:
-        """Begin again if a copy is torn, as when another pod has started."""
+    async def _send_from_one_moment(self, pauser: Pauser, scratch: str) -> None:
+        """Send the volumes that pods have. Begin again if a copy is torn, as when another pod has started."""
+        names = pauser.in_use
         homes = [self._store.home(name) for name in names]
         if scratch:  # what fails here is done during the pause
             await perform(*(('copy_ahead', home, scratch) for home in homes))
         for attempt in range(1, COPY_ATTEMPTS + 1):
-            async with self._paused(names):
+            async with pauser.paused():
                 results = await perform(*(('fingerprint', home) for home in homes))
                 before = {name: result.get('fingerprint') for name, result in zip(names, results, strict=True)}
                 copies = await self._copy(before, scratch) if scratch else {}
-                if any(copy['torn'] for copy in copies.values()) and attempt < COPY_ATTEMPTS and not self._unpaused:
+                if any(copy['torn'] for copy in copies.values()) and attempt < COPY_ATTEMPTS and not pauser.failure:
                     continue
                 for name in names:
                     if name not in copies:
-                        await self._send_in_place(name, before[name])
+                        outcome = await self._send_in_place(name, before[name])
+                        await self._finish(name, outcome, pauser.failure)
                 break
         for name, copy in copies.items():
             result = await self._receiver.stream(name, ('export_copy', copy['path']))
-            await self._finish(name, {'torn': copy['torn']} | result)
+            await self._finish(name, {'torn': copy['torn']} | result, pauser.failure)
 
     async def _copy(self, before: dict[str, int | None], scratch: str) -> dict[str, Obj]:
         """Copy the volumes with these fingerprints, and return the results of those that could be copied."""
         results = await perform(*(('copy_aside', self._store.home(name), scratch, before[name]) for name in before))
         return {name: result for name, result in zip(before, results, strict=True) if 'error' not in result}
 
-    async def _send_in_place(self, name: str, before: int | None) -> None:
-        await self._finish(name, await self._receiver.stream(name, ('export', self._store.home(name), before)))
+    async def _send_in_place(self, name: str, before: int | None) -> Obj:
+        return await self._receiver.stream(name, ('export', self._store.home(name), before))
 
-    async def _finish(self, name: str, outcome: Obj) -> None:
+    async def _finish(self, name: str, outcome: Obj, pause_failure: str = '') -> None:
         if outcome.get('torn'):
-            outcome['why'] = self._unpaused or OUTSIDER
+            outcome['why'] = pause_failure or OUTSIDER
         await self._receiver.finish(name, outcome)
-
-    @contextlib.asynccontextmanager
-    async def _paused(self, names: list[str]) -> AsyncIterator[None]:
-        """Pause the pods during the block, but not for longer than the limit. The block also runs if that fails."""
-        pause = Pause(self._store.agents(), [self._store.data(name) for name in names], self._env)
-
-        def give_up(why: str) -> None:
-            self._unpaused = why
-            pause.end()
-
-        with contextlib.ExitStack() as stack:
-            stack.callback(pause.end)
-            try:
-                for _ in pause.begin() if self._pause_max_s else ():
-                    await asyncio.sleep(POLL_S)
-            except (PauseFailed, OSError) as e:
-                give_up(f'its pods could not be paused: {e}')
-            else:
-                late = f'its pods went on after {self._pause_max_s:g} s, which is the limit in KNODE_VOLUME_PAUSE_MAX_S'
-                stack.callback(asyncio.get_running_loop().call_later(self._pause_max_s, give_up, late).cancel)
-            yield
 
     @contextlib.asynccontextmanager
     async def _scratch(self) -> AsyncIterator[str]:

@@ -20,8 +20,10 @@ from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.tasks import start_restarting
 from knode.localvolumes import pause
+from knode.localvolumes.cloning import create_from_one_moment
 from knode.localvolumes.handlers import VolumeHandlers
 from knode.localvolumes.operations import SCRATCH
+from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import Call, Store, perform
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
@@ -120,10 +122,23 @@ class VolumeKeeper:
         volume = await self._client.get(LOCALVOLUMES, name)  # not the cache's: a recycling must not run twice
         if (call := self._next_call(volume)) is None:
             return ''
-        result = await self._perform(call)
+        if call[0] == 'create' and volume['spec'].get('source'):
+            result = await self._copy(call, volume['spec']['source'])
+        else:
+            result = await self._perform(call)
         done = {} if 'error' in result else {'phase': 'Deleted' if volume['spec'].get('deleted') else 'Ready'}
         await self._report(volume, result | done, 'uid')
         return str(result.get('error', ''))
+
+    async def _copy(self, call: Call, source: str) -> Obj:
+        """Create a snapshot or a clone. The pods that have its source are paused while that is read."""
+        pauser = Pauser(self.store, [source], self._env, limit_s=self._config.volume_pause_max_s)
+        if not pauser.in_use:
+            return await self._perform(call)
+        result = await create_from_one_moment(call, pauser)
+        if result.get('torn') and pauser.failure:
+            log.warning('a volume changed while it was copied', volume=source, err=pauser.failure)
+        return result
 
     async def _perform(self, call: Call) -> Obj:
         """Make a call. A directory to recycle lies in the node's own root, unless it is one of the store."""

@@ -34,8 +34,11 @@ With less, the node would soon remove images and evict pods."""
 Status = dict[str, Any]
 
 
-def create(home: str, size: int, source: str) -> Status:
-    """Create a volume: as a copy of the volume at `source`, or empty if there is no source."""
+def create(home: str, size: int, source: str, agent: int | None = None) -> Status:
+    """Create a volume: as a copy of the volume at `source`, or empty if there is no source.
+
+    agent:  the socket on which `knode.localvolumes.cloning` pauses the source's pods; None if it has no pods.
+    """
     with contextlib.suppress(FileExistsError):
         os.mkdir(home, 0o700)
     data, draft, torn = f'{home}/{DATA}', f'{home}/{DRAFT}', False
@@ -44,7 +47,7 @@ def create(home: str, size: int, source: str) -> Status:
             remove(draft)
             quota.start_project(fd)
             if source:
-                torn = _copy(source, draft)
+                torn = _copy(source, home, agent)
                 sync(fd)
             else:
                 os.mkdir(draft)
@@ -56,25 +59,48 @@ def create(home: str, size: int, source: str) -> Status:
     return resize(home, size) | ({'torn': True} if torn else {})
 
 
-def _copy(source: str, draft: str) -> bool:
-    """Copy a volume. Returns whether the copy is torn, because the source kept changing."""
+def _copy(source: str, home: str, agent: int | None) -> bool:
+    """Copy a volume to the draft in a home. Returns whether the copy is torn, because the source kept changing."""
     data = f'{source}/{DATA}'
+    draft = f'{home}/{DRAFT}'
+    store = os.path.dirname(source)
+    remove(f'{home}/{AHEAD}')  # its files were not synced before a crash
     with _locked(source, fcntl.LOCK_SH):
         # A copy that cannot fit would fill the disk of running pods at each retry.
-        disk = os.statvfs(store := os.path.dirname(source))
+        disk = os.statvfs(store)
         if not trees.has_reflinks(store) and trees.used_bytes(data) > disk.f_bavail * disk.f_frsize:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), store)
-        for _ in range(COPY_ATTEMPTS):
-            remove(draft)
-            before = trees.fingerprint(data)
-            try:
-                trees.copy(data, draft)
-            except OSError:
+        try:
+            early = ahead.Ahead(f'{home}/{AHEAD}')
+            if agent is not None and ahead.is_useful(home):
+                early.fill(data)
+            for _ in range(COPY_ATTEMPTS):
                 remove(draft)
-                raise
-            if trees.fingerprint(data) == before:
-                return False
+                with _pods_paused(agent):
+                    before = trees.fingerprint(data)
+                    trees.copy(data, draft, early.copy_content)
+                    if trees.fingerprint(data) == before:
+                        return False
+        except OSError:
+            remove(draft)
+            raise
+        finally:
+            remove(f'{home}/{AHEAD}')
     return True
+
+
+@contextlib.contextmanager
+def _pods_paused(agent: int | None) -> Iterator[None]:
+    """Have the agent at this socket, if there is one, pause pods during the block."""
+    if agent is None:
+        yield
+        return
+    os.write(agent, b'.')
+    os.read(agent, 1)
+    try:
+        yield
+    finally:
+        os.write(agent, b'.')
 
 
 def fingerprint(home: str) -> Status:
@@ -84,7 +110,7 @@ def fingerprint(home: str) -> Status:
 def copy_ahead(home: str, scratch: str) -> Status:
     """Do as much of `copy_aside` as is possible while the volume's pods run."""
     own = f'{scratch}/{os.path.basename(home)}'
-    if ahead.is_possible(scratch) and not trees.has_reflinks(scratch):
+    if ahead.is_useful(scratch):
         with _locked(home, fcntl.LOCK_SH), _within_room(home, own):
             ahead.Ahead(f'{own}/{AHEAD}').fill(f'{home}/{DATA}')
     return {}

@@ -1,8 +1,9 @@
 """Stops the processes of pods while their volumes are read, so that all files are from one moment.
 
-Agents pause pods for backups, and `kctl cluster save` does it for itself. A pauser locks the `pods` directory of each
-node, and writes the node's record of paused pods before it sends the first SIGSTOP. A record whose lock is free has
-lost its pauser, and the agent then resumes those pods. The shims take no part, so those of every release will do.
+Agents pause pods for backups, snapshots and clones, and `kctl cluster save` does it for itself. A pauser locks the
+`pods` directory of each node, and writes the node's record of paused pods before it sends the first SIGSTOP. A record
+whose lock is free has lost its pauser, and the agent then resumes those pods. The shims take no part, so those of every
+release will do.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class PausedPod(NamedTuple):
     shim: int
     start_ticks: int
     stopped_before: list[int]
-    """The processes that somebody else had stopped. They are not resumed."""
+    """The processes that were stopped before the pause. They are not resumed."""
 
 
 class Pause:

@@ -83,6 +83,13 @@ async def perform(*calls: Call, fds: Sequence[int] = ()) -> list[Obj]:
     return list(json.loads(out))
 
 
+async def perform_with(call: Call, connection: socket.socket) -> Obj:
+    """Make a call with a socket as its last argument, and then close the socket. Raises OSError."""
+    with connection:
+        [result] = await perform((*call, connection.fileno()), fds=[connection.fileno()])
+    return result
+
+
 async def converse(
     call: Call, given: AsyncIterable[bytes], *, sent: Callable[[], Awaitable[None]] | None = None,
     receive: Callable[[bytes], Awaitable[None]] | None = None,
@@ -91,15 +98,11 @@ async def converse(
 
     If `given` raises, the call is killed before it sees the end of its input. Raises OSError.
     """
-    loop, (ours, theirs) = asyncio.get_running_loop(), socket.socketpair()
-
-    async def called() -> Obj:
-        with theirs:
-            return (await perform((*call, theirs.fileno()), fds=[theirs.fileno()]))[0]
-
+    loop = asyncio.get_running_loop()
+    ours, theirs = socket.socketpair()
     with ours, theirs:
         ours.setblocking(False)
-        task = start_detached('volume helper', called())
+        task = start_detached('volume helper', perform_with(call, theirs))
         try:
             async for data in given:
                 with contextlib.suppress(ConnectionError):  # the result says why it has stopped reading

@@ -75,6 +75,21 @@ def test_a_large_file_is_copied_during_the_pause_only_if_it_has_changed(data, tm
     assert early.samefile(tmp_path / 'copy/resting')
 
 
+def test_an_early_copy_that_was_cut_short_is_not_used(data, tmp_path, monkeypatch):  # noqa: F811
+    def dies(_entry, new):
+        Path(new).write_bytes(b'x')
+        raise SystemExit
+
+    (data / 'large').write_bytes(b'x' * ahead.LARGE_BYTES)
+    monkeypatch.setattr(ahead, 'SETTLED_NS', 0)
+    with monkeypatch.context() as helper:
+        helper.setattr(trees, 'copy_content', dies)
+        with pytest.raises(SystemExit):
+            ahead.Ahead(f'{tmp_path}/ahead').fill(str(data))
+    trees.copy(str(data), f'{tmp_path}/copy', ahead.Ahead(f'{tmp_path}/ahead').copy_content)
+    assert (tmp_path / 'copy/large').stat().st_size == ahead.LARGE_BYTES
+
+
 def test_a_file_that_shrinks_while_it_is_read_is_reported_and_the_archive_stays_readable(data, tmp_path, monkeypatch):  # noqa: F811
     (data / 'log').write_bytes(b'x' * (3 << 20))
     pread = os.pread

@@ -1,4 +1,4 @@
-"""A node sends the volumes of a store from one moment, and says so if it could not."""
+"""A node sends and copies the volumes of a store from one moment, and says so if it could not."""
 
 import asyncio
 import io
@@ -10,10 +10,13 @@ import pytest
 
 from kcore.env import Env
 from knode.localvolumes import archive
+from knode.localvolumes.cloning import create_from_one_moment
 from knode.localvolumes.export import Export
+from knode.localvolumes.pause import RECORD
+from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import Store, converse
 from tests.support.pods import pod_directory
-from tests.support.waiting import until_sync
+from tests.support.waiting import until, until_sync
 
 
 class Unpacker:
@@ -84,3 +87,24 @@ async def test_the_pods_go_on_at_the_limit_and_the_volume_is_reported_as_torn(st
     await Full(store, got := Slow(tmp_path), Env.real(), pause_max_s=0.001).run(['a'])
     assert got.outcomes['a']['torn']
     assert 'went on after 0.001 s' in got.outcomes['a']['why']
+
+
+async def test_a_clone_of_a_busy_volume_is_from_one_moment_and_its_pod_goes_on(store):
+    for number in range(500):  # the pod would write while these are copied
+        (store.root / f'a/data/{number}').touch()
+    pauser = Pauser(store, ['a'], Env.real(), limit_s=100)
+    status = await create_from_one_moment(('create', store.home('clone'), 1, store.home('a')), pauser)
+    assert not status.keys() & {'torn', 'error'}, status
+    assert os.listdir(store.home('clone')) == ['data']
+    size = (store.root / 'clone/data/n').stat().st_size
+    until_sync(lambda: (store.root / 'a/data/n').stat().st_size > size)
+
+
+async def test_pods_that_went_on_at_the_limit_are_not_paused_for_the_next_attempt(store, tmp_path):
+    record = tmp_path / 'node-2' / RECORD
+    pauser = Pauser(store, ['a'], Env.real(), limit_s=0.001)
+    async with pauser.paused():
+        assert record.exists()
+        await until(lambda: pauser.failure)
+    async with pauser.paused():
+        assert not record.exists()

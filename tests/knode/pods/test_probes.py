@@ -12,6 +12,7 @@ import pytest
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, gates_of
 from kcore.sim import World
+from knode.localvolumes.pause import RECORD
 from knode.node.errors import ShimError
 from knode.pods.model import View
 from knode.pods.paths import Paths
@@ -85,6 +86,22 @@ def subject(make_pod, make_record):
 
 def probe(name, **more):
     return {'exec': {'command': [name]}, **more}
+
+
+def test_probes_that_fail_while_the_pod_is_paused_do_not_count(subject):
+    s = subject(livenessProbe=probe('alive', initialDelaySeconds=1, periodSeconds=2, failureThreshold=1))
+    s.answer = lambda argv: 1
+    record = Path('/node', RECORD)
+
+    async def script():
+        s.env.disk.mkdir(record.parent)
+        s.env.disk.replace(record, b'{"u1": [1, 1, []]}')
+        await asyncio.sleep(60)
+        s.env.disk.remove(record)
+        await asyncio.sleep(60)
+
+    s.run(script)
+    assert s.events == [(61.0, 'Liveness probe failed: ')]
 
 
 def test_liveness_is_not_probed_again_after_it_has_failed(subject):
