@@ -69,7 +69,9 @@ def _back_up(layout: Layout, env: Env, errors: list[str]) -> None:
             with file.open('rb') as source, drafted(copy, passphrase, env) as target:
                 shutil.copyfileobj(source, target)
             _rotate(layout, copy, env, complete=not saved.missing)
-    if layout.backup_command:
+    if layout.backup_command and saved.missing:  # the command may overwrite or rotate its copies of complete backups
+        errors[0] = f'it is incomplete, so --backup-command was not run. {errors[0]}'
+    elif layout.backup_command:
         _run_command(layout.backup_command, file)
 
 

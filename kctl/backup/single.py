@@ -31,12 +31,13 @@ def _only(volumes: list[Volume], what: str, where: str) -> Volume:
     return volumes[0]
 
 
-def save(fleet: Fleet, volume: Volume, file: Path, passphrase: str, env: Env) -> list[str]:
-    """Write one volume to an encrypted file, and return warnings. Raises ClusterError, OSError."""
+def save(fleet: Fleet, volume: Volume, file: Path, passphrase: str, env: Env) -> None:
+    """Write one volume to an encrypted file. Raises OSError; ClusterError, also after it has written a torn copy."""
     with writing(file, {'kind': 'volume'}, passphrase, env) as writer:
         if 'error' in (outcome := fleet.save([volume], writer)[volume.name]):
             raise ClusterError(f'{volume} was not saved: {outcome["error"]}.')
-    return torn(volume, outcome)
+    if outcome.get('torn'):
+        raise ClusterError('\n'.join([f'{file} was written, but is not from one moment.', *torn(volume, outcome)]))
 
 
 def restore(http: Http, fleet: Fleet, volume: Volume, file: Path, passphrase: str, *, source: str) -> list[str]:

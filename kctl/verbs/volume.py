@@ -83,8 +83,8 @@ def save(session: Session, name: str, file: str, passphrase_file: Path | None) -
 
     env, fleet = Env.real(), volumes.Fleet(session.http)
     volume = single.find(fleet, name, session.namespace)
-    notes = single.save(fleet, volume, Path(file), passphrase(passphrase_file, env, new=True), env)
-    say('\n'.join([f'{volume} is saved in {file}.', *notes]))
+    single.save(fleet, volume, Path(file), passphrase(passphrase_file, env, new=True), env)
+    say(f'{volume} is saved in {file}.')
 
 
 @command.command('restore', cls=Verb)

@@ -229,17 +229,16 @@ def test_a_postgresql_under_write_load_restores_from_each_scheduled_backup(new_c
         return json.loads((cluster.data / 'backups.json').read_text())
 
     def next_backup(after):
-        """The file of a scheduled backup that is later than this one."""
-        entries = until(journal, lambda found: found['made'] and found['made'][-1]['path'] != after)
-        assert entries['made'][-1]['complete'], (cluster.data / 'logs/backup.log').read_text()
-        return entries['made'][-1]['path']
+        """The journal's entry of a scheduled backup that is later than this one."""
+        return until(journal, lambda found: found['made'] and found['made'][-1] != after)['made'][-1]
 
     until((cluster.data / 'backups.json').exists)
-    file = until(journal, lambda found: found['made'] and not found['running'])['made'][-1]['path']
+    made = next_backup(next_backup(None))  # these may have begun before the pod, and so may be torn
     transfers = 0
     for _ in range(RESTORES):
-        file = next_backup(file)
-        kept = shutil.copy(file, tmp_path / 'kept.backup')
+        made = next_backup(made)
+        assert made['complete'], (cluster.data / 'logs/backup.log').read_text()
+        kept = shutil.copy(made['path'], tmp_path / 'kept.backup')
         cluster.kctl('restore', str(kept), f'--data-dir={tmp_path}/restored')
         audit = recovered(tmp_path / 'restored')
         found = re.search(r'total 0, gaps 0, transfers (\d+)', audit)

@@ -32,7 +32,7 @@ def backup_options(command: Command) -> Command:
         click.option(
             '--backup-copy-dir', metavar='DIR', callback=_absolute, help='A second directory for scheduled backups.'
         ),
-        click.option('--backup-command', metavar='COMMAND', help='Shell command that copies the new backup, "$1".'),
+        click.option('--backup-command', metavar='COMMAND', help='Shell command that copies a complete backup, "$1".'),
     )
     for option in reversed(options):
         command = option(command)

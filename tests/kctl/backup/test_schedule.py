@@ -13,7 +13,8 @@ import pytest
 
 from kcore.contracts.localvolumes import LOCALVOLUMES, STORE
 from kcore.meta.gvk import NODES
-from kctl.backup import file, rounds, save
+from kctl.backup import file, rounds, save, single
+from kctl.backup.volumes import Fleet
 from kctl.errors import Refused
 from kctl.local.backups import journal, options
 from kctl.local.backups.journal import Journal
@@ -118,6 +119,24 @@ def test_torn_backups_are_reported_and_displace_no_whole_one(layout, env, monkey
     assert listed(layout.backup_dir) == {whole, *torn[1:]}
     summary = Journal.load(layout, env).summary(env.clock.now)
     assert f'72.0 hours old: {whole}. The last scheduled backup failed: Volume v changed while it was read' in summary
+
+
+def test_the_command_gets_no_incomplete_backup_with_which_to_replace_its_copy(layout, env, missing, tmp_path):
+    layout = replace(layout, backup_command=f'cp "$1" {tmp_path}/latest')
+    complete = back_up(layout, env)
+    missing.append('Volume v changed while it was read')
+    back_up(layout, env)
+    assert file.identity(tmp_path / 'latest') == file.identity(complete)
+    assert Journal.load(layout, env).error == f'it is incomplete, so --backup-command was not run. {missing[0]}'
+
+
+def test_a_torn_copy_of_one_volume_is_written_and_reported_as_a_failure(env, tmp_path):
+    node = OldNode()
+    node.torn = True
+    fleet = Fleet(node)
+    with pytest.raises(ClusterError, match='Volume v changed while it was read'):
+        single.save(fleet, fleet.volumes['v'], tmp_path / 'one', 'secret', env)
+    assert len(file.contents(tmp_path / 'one', 'secret')[1]) == 1
 
 
 @pytest.mark.parametrize('unnamed', [os.O_TMPFILE, None], ids=['with unnamed files', 'as on NFS'])
