@@ -1,6 +1,6 @@
 """The image builder behind `kctl image build`. `build` is the entry point.
 
 `flags`, `outputs` and `contexts` read the command line.
-`dockerfile` parses, `plan` turns instructions into `steps`, and `build` carries them out: with `copying` and `running`,
-in `forks` that have the containers' user ids. `layers` makes a layer of each result, and `cache` keeps it.
+`dockerfile` parses, `plan` turns instructions into `steps`, and `build` carries them out as `tasks`: with `copying` and
+`running`, in `forks` that have the containers' user ids. `layers` makes a layer of each result, and `cache` keeps it.
 """

@@ -8,37 +8,36 @@ Source: `CacheMap` in BuildKit's solver/llbsolver/ops, and `CacheKey` in its sou
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import os
 import shutil
 import signal
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import IO, NamedTuple
+from typing import IO
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.builder import cache as caches
-from kctl.builder import hints, images, layers, running
-from kctl.builder.cache import FACTS, Cache, key_of
-from kctl.builder.copying import Copier
+from kctl.builder import hints, images, layers
+from kctl.builder.cache import Cache, key_of
+from kctl.builder.cache_mounts import CacheMounts
+from kctl.builder.copying import copy_into
 from kctl.builder.errors import BuildError, DamagedCache, at
-from kctl.builder.forks import forked, isolated
+from kctl.builder.forks import isolated
 from kctl.builder.hints import IDS_VARIABLE
 from kctl.builder.images import Image, Layer
-from kctl.builder.inputs import Input, Inputs, Registries
+from kctl.builder.inputs import Inputs, Registries
 from kctl.builder.layers import Trees
-from kctl.builder.owners import Owners
 from kctl.builder.progress import Progress
-from kctl.builder.running import Spec, Surroundings, mount_spec
+from kctl.builder.running import Surroundings
 from kctl.builder.sources import Pick, Source
-from kctl.builder.steps import Context, Copy, Download, Files, Inline, Mount, Run, Stage, Step
-from knode.images.layers.overlay import FILES
+from kctl.builder.steps import Context, Copy, Files, Run, Stage, Step
+from kctl.builder.tasks import Tasks, Work
 from knode.images.layers.tree import remove
 from knode.images.registry.manifests import LAYERS_MAX
 from knode.node.errors import ImageError
@@ -75,22 +74,8 @@ class State:
     """How many of the layers are those of the base image."""
 
 
-class Result(NamedTuple):
-    """What a step reports besides its changes."""
-
-    links: dict[str, tuple[int, int]]
-    """The new table of `Owners.links`."""
-    stale: bool
-    """Whether a file has changed between its digest and its use."""
-    warnings: list[str]
-
-
-Work = Callable[[layers.Stack, Path], Result]
-"""Does a step on these layers, with its changes going into this draft."""
-
-
 def available_ids() -> Ids:
-    """Raises BuildError."""
+    """The best kind of user ids that this machine gives a build. Raises BuildError."""
     if sys.platform != 'linux':
         raise BuildError('building images needs Linux')
     if (ids := userns.available()) is None:
@@ -125,16 +110,21 @@ def prune(env: Env, waiting: Callable[[], None]) -> int:
 
 
 class Builder:
-    """Methods raise BuildError, ImageError and OSError."""
+    """Builds the stages of a plan, and exports the result. Methods raise BuildError, ImageError and OSError."""
 
     def __init__(self, cache: Cache, ids: Ids, inputs: Inputs, options: Options, progress: Progress) -> None:
-        self.cache, self.inputs, self._ids, self._options, self._progress = cache, inputs, ids, options, progress
+        self.cache = cache
+        self.inputs = inputs
+        self._ids = ids
+        self._options = options
+        self._progress = progress
         self._trees = Trees(cache, ids)
-        self._mounts = cache.root / f'mounts-{ids}'
+        self._mounts = CacheMounts(cache, ids, options.mount_namespace)
         self._done: dict[Stage, State] = {}
+        self._tasks = Tasks(
+            ids, inputs, self._trees, self._mounts, options.around, layers_of=lambda stage: self._done[stage].layers
+        )
         self._epoch: int | None = None
-        self._emptied: set[str] = set()
-        """The ids of the cache mounts that this build has begun anew."""
 
     def build(self, stages: Sequence[Stage]) -> Image:
         """Build the stages of a plan, and return the image of the last."""
@@ -142,7 +132,7 @@ class Builder:
         target = stages[-1]
         self._epoch = target.epoch
         anew = [stage for stage in stages if self._options.no_cache or stage.name in self._options.no_cache_stages]
-        self._empty_cache_mounts(anew)
+        self._mounts.empty(anew)
         for stage in stages:
             self._done[stage] = self._build_stage(stage, is_target=stage is target, anew=stage in anew)
         state = self._done[target]
@@ -193,7 +183,7 @@ class Builder:
 
         def work() -> None:
             picks = Source(os.open(received.parent, os.O_PATH)).pick(files)
-            self._copy_into(directory, picks, Copy((files,), '/', '0:0'))
+            copy_into(self._ids, directory, picks, Copy((files,), '/', '0:0'))
 
         isolated(self._ids, work)
         if not (directory / received.name).exists():
@@ -205,7 +195,7 @@ class Builder:
         """Copy an image's files into a directory of the machine. They belong to the caller."""
 
         def work() -> None:
-            self._copy_into(directory, [self._all_files(image)], Copy((), '/', '0:0'))
+            copy_into(self._ids, directory, [self._all_files(image)], Copy((), '/', '0:0'))
 
         directory.mkdir(parents=True, exist_ok=True)
         isolated(self._ids, work)
@@ -224,7 +214,7 @@ class Builder:
 
     def _prepare(self) -> None:
         """Check once for each cache that the kernel mounts overlays in it."""
-        if self._trees.directory.exists() and self._mounts.exists():
+        if self._trees.directory.exists() and self._mounts.directory.exists():
             return
         from knode.images.layers import unpacker  # noqa: PLC0415 — only the first build needs it
 
@@ -235,7 +225,7 @@ class Builder:
                 f'the cache {self.cache.root.parent} cannot hold layers: {getattr(e, "strerror", e)}; '
                 f'name a directory on a local disk in {caches.DIRECTORY_VARIABLE}'
             ) from e
-        for directory in (self._trees.directory, self._mounts):
+        for directory in (self._trees.directory, self._mounts.directory):
             directory.mkdir(0o700, exist_ok=True)
 
     def _begin(self, stage: Stage) -> State:
@@ -261,7 +251,7 @@ class Builder:
         anew:  the cache is not asked.
         """
         assert step.action is not None
-        facts, work = self._run(step.action) if isinstance(step.action, Run) else self._copy(step.action)
+        facts, work = self._tasks.of(step.action)
         key = key_of(RULES, self._ids, state.key, facts)
         result = {} if anew else self.cache.recall(key)
         if result and (not result['layer'] or self.cache.has_blob(*result['layer'][:2])):
@@ -284,118 +274,6 @@ class Builder:
         links, stale, warnings = work(stack, draft)
         layer = self._trees.commit(draft, below, links, warnings, keep=keep)
         return layer, stale, warnings
-
-    def _input(self, source: Files | Inline | Download) -> Input:
-        return self.inputs.of(source, lambda stage: self._done[stage].layers)
-
-    # --- COPY, ADD and WORKDIR
-
-    def _copy(self, step: Copy) -> tuple[object, Work]:
-        inputs = [self._input(source) for source in step.sources]
-
-        def copy(stack: layers.Stack, draft: Path) -> Result:
-            picks, copier = [pick for found in inputs for pick in found.picks()], Copier(step, stack.owners)
-            stack.enter(draft)
-            copier.copy(picks)
-            return Result(stack.owners.links, copier.stale, copier.warnings)
-
-        unpacked = [getattr(source, 'unpack', False) for source in step.sources]
-        facts = [found.digest for found in inputs], unpacked, step.destination, step.chown, step.chmod
-        return facts, lambda stack, draft: Result(*forked(partial(copy, stack, draft)))
-
-    def _copy_into(self, directory: Path, picks: list[Pick], step: Copy, *, with_top: bool = False) -> bool:
-        """Copy files with a directory as the root. Returns whether they have changed since they were picked.
-
-        with_top:  the destination gets the owner and the mode of the directory that is picked.
-        """
-
-        def copy() -> bool:
-            copier = Copier(step, Owners(self._ids is not Ids.SINGLE, {}))
-            sys.meta_path.clear()  # an import would now run code of the image
-            os.chroot(directory)
-            os.chdir('/')
-            copier.copy(picks)
-            if with_top:
-                copier.copy_top(picks[0])
-            return copier.stale
-
-        return bool(forked(copy))
-
-    # --- RUN
-
-    def _run(self, step: Run) -> tuple[object, Work]:
-        inputs = {mount: self._input(mount.files) for mount in step.mounts if mount.files}
-
-        def run(stack: layers.Stack, draft: Path) -> Result:
-            stale, specs = False, []
-            kept = {
-                mount: self._cache_mount(mount, inputs.get(mount)) for mount in step.mounts if mount.kind == 'cache'
-            }
-            for entry in sorted({entry for mount, entry in kept.items() if mount.locked}):
-                _lock(entry)
-            for number, mount in enumerate(step.mounts):
-                if mount.kind == 'cache':
-                    specs.append(mount_spec(kept[mount] / FILES, mount.target, read_only=mount.read_only))
-                elif mount.kind == 'bind':
-                    spec, changed = self._bind(mount, inputs[mount], draft / f'bind-{number}')
-                    specs.append(spec)
-                    stale |= changed
-            try:
-                return Result(forked(partial(running.run, step, stack, draft, specs, self._options.around)), stale, [])
-            finally:
-                for entry in kept.values():
-                    self.cache.write(entry / FACTS, {'bytes': layers.disk_bytes(entry)})
-
-        mounts = [(*astuple(replace(m, files=None)), m in inputs and inputs[m].digest) for m in step.mounts]
-        command = step.argv, step.env, step.user, step.cwd, step.script and step.script.text
-        return (command, mounts, step.platform, step.offline, self._options.around.facts), run
-
-    def _bind(self, mount: Mount, found: Input, directory: Path) -> tuple[Spec, bool]:
-        """A stage's layers if the mount is read-only, else a copy, which has no ignored file and takes any writes."""
-        assert mount.files is not None
-        directory.mkdir()
-        origin = mount.files.origin
-        if mount.read_only and isinstance(origin, Stage) and (below := self._done[origin].layers):
-            stacked = self._trees.stack(below).directories
-            return mount_spec(
-                directory, mount.target, read_only=True, layers=stacked, sub_path=mount.files.pattern
-            ), False
-        stale = self._copy_into(directory, found.picks(), Copy((mount.files,), f'/{FILES}'), with_top=True)
-        return mount_spec(directory, mount.target, read_only=mount.read_only, sub_path=FILES), stale
-
-    def _empty_cache_mounts(self, stages: Sequence[Stage]) -> None:
-        """Give the cache mounts of these stages new entries. Another build may still use the old ones."""
-        commands = [step.action for stage in stages for step in stage.steps if isinstance(step.action, Run)]
-        ids = {self._cache_id(mount) for command in commands for mount in command.mounts if mount.kind == 'cache'}
-        for cache_id in sorted(ids - self._emptied):
-            self.cache.record(key_of('generation', cache_id), {'uid': self.cache.env.new_uid()})
-        self._emptied |= ids
-
-    def _cache_id(self, mount: Mount) -> str:
-        namespace = self._options.mount_namespace
-        return f'{namespace}/{mount.id}' if namespace else mount.id
-
-    def _cache_mount(self, mount: Mount, first: Input | None) -> Path:
-        """The entry of a cache mount, which is created at its first use."""
-        cache_id = self._cache_id(mount)
-        generation = self.cache.recall(key_of('generation', cache_id)).values()
-        entry = self._mounts / key_of(cache_id, mount.uid, mount.gid, mount.mode, first and first.digest, *generation)
-        if not self.cache.use(entry):
-            draft = self.cache.draft()
-            self._copy_into(draft, first.picks() if first else [], Copy((), f'/{FILES}/', f'{mount.uid}:{mount.gid}'))
-            os.chmod(draft / FILES, mount.mode)
-            layers.publish(draft, entry)
-        return entry
-
-
-def _lock(entry: Path) -> None:
-    """Lock a cache mount until the process ends."""
-    fd = os.open(entry, os.O_RDONLY)
-    try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        os.write(1, b'waiting for another build that uses the same cache mount\n')
-        fcntl.flock(fd, fcntl.LOCK_EX)
 
 
 def _text(time: datetime) -> str:

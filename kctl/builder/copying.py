@@ -10,15 +10,18 @@ import os
 import re
 import shutil
 import stat
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
 from importlib import import_module
+from pathlib import Path
 from types import ModuleType
 from typing import IO
 
 from kctl.builder import modes
 from kctl.builder.errors import BuildError
+from kctl.builder.forks import forked
 from kctl.builder.layers import sparse_warning
 from kctl.builder.owners import ROOT, Owner, Owners
 from kctl.builder.sources import Item, Pick, signature
@@ -28,6 +31,7 @@ from knode.images.layers.apply import Applier
 from knode.images.layers.errors import LayerError
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
 from knode.images.layers.tar import Entry, TarReader
+from knode.node.linux.userns import Ids
 from knode.runtime.shim import accounts
 
 ID_MAX = (1 << 32) - 2
@@ -237,6 +241,25 @@ class Copier:
                 raise BuildError(f'{item.path} cannot be unpacked, because this Python has no module {name}')
             file = self._modules[name].open(file)
         return _Archive(LayerStream(file, limits.bytes_max(item.stat.st_size)))
+
+
+def copy_into(ids: Ids, directory: Path, picks: list[Pick], step: Copy, *, with_top: bool = False) -> bool:
+    """Copy files in a child that has a directory as its root. Returns whether they have changed since they were picked.
+
+    with_top:  the destination gets the owner and the mode of the directory that is picked.
+    """
+
+    def copy() -> bool:
+        copier = Copier(step, Owners(ids is not Ids.SINGLE, {}))
+        sys.meta_path.clear()  # an import would now run code of the image
+        os.chroot(directory)
+        os.chdir('/')
+        copier.copy(picks)
+        if with_top:
+            copier.copy_top(picks[0])
+        return copier.stale
+
+    return bool(forked(copy))
 
 
 def _discard(path: str) -> None:

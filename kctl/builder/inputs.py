@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 
 class Input(NamedTuple):
     digest: str
-    """Of the names, modes, owners and contents."""
+    """A hash of the files' names, modes, owners and contents."""
     picks: Callable[[], list[Pick]]
-    """Call it in `isolated`."""
+    """Returns the files. Call it in `isolated`."""
 
 
 @dataclass(frozen=True, slots=True)

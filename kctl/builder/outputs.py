@@ -39,7 +39,7 @@ class Output:
     """Names of the image besides those of -t."""
     keeps_file_times: bool = False
     insecure: bool = False
-    """Whether the registries of its names use plain HTTP."""
+    """Whether the registries of its names may have any certificate or no TLS."""
     ignored: tuple[str, ...] = ()
     """The keys that have no effect."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import wraps
 from typing import Any
 
 import click
@@ -55,6 +56,17 @@ DOCKER_ONLY: Callable[[Any], Any] = together(
 )
 
 
+def _with_flags(verb: Callable[[Session, str, Flags], int]) -> Callable[..., int]:
+    """Pass a verb its options as one object. click passes each as a keyword argument, and has checked its type."""
+    gather: Callable[..., Flags] = Flags
+
+    @wraps(verb)
+    def run(session: Session, directory: str, **options: object) -> int:
+        return verb(session, directory, gather(**options))
+
+    return run
+
+
 @click.command('build', cls=Verb)
 @with_session
 @click.argument('directory')
@@ -65,9 +77,11 @@ DOCKER_ONLY: Callable[[Any], Any] = together(
 @click.option('--label', multiple=True, metavar='NAME=VALUE', help='Label of the image; may be repeated.')
 @click.option('--secret', multiple=True, metavar='id=ID[,src=FILE|,env=NAME]', help='A secret; may be repeated.')
 @click.option(
-    '--build-context', multiple=True, metavar='NAME=SOURCE',
+    '--build-context',
+    multiple=True,
+    metavar='NAME=SOURCE',
     help='A directory, docker-image://IMAGE or oci-layout://PATH for FROM and --from; may be repeated.',
-)  # fmt: skip
+)
 @click.option('--platform', default='', metavar='linux/ARCH', help="Platform of the image. Default: this machine's.")
 @click.option('--network', type=click.Choice(['default', 'host', 'none']), help="RUN has the machine's, or none.")
 @click.option('--add-host', multiple=True, callback=listed, metavar='NAME=ADDRESS', help='Entries of /etc/hosts.')
@@ -76,12 +90,15 @@ DOCKER_ONLY: Callable[[Any], Any] = together(
 @click.option('--pull', is_flag=True, help='Take base images from their registries only.')
 @click.option('--registry-mirror', multiple=True, metavar='[REGISTRY=]URL', help='A mirror to try first.')
 @click.option(
-    '--insecure-registry', multiple=True, metavar='HOST[:PORT]', help='A registry with any certificate or no TLS.'
+    '--insecure-registry', multiple=True, metavar='HOST[:PORT]|CIDR', help='A registry with any certificate or no TLS.'
 )
 @click.option(
-    '-o', '--output', multiple=True, metavar='type=TYPE,dest=PATH',
+    '-o',
+    '--output',
+    multiple=True,
+    metavar='type=TYPE,dest=PATH',
     help='Write the image (oci, docker) or its files (local, tar); dest may be -; may be repeated.',
-)  # fmt: skip
+)
 @click.option('--push', is_flag=True, help='Push the image to the registry in its name.')
 @click.option('--load/--no-load', default=None, help='Load it into the nodes. Default: unless it is pushed or written.')
 @NODES
@@ -90,12 +107,13 @@ DOCKER_ONLY: Callable[[Any], Any] = together(
 @click.option('-q', '--quiet', is_flag=True, help="Print only the image's id.")
 @click.option('--progress', type=click.Choice(['auto', 'plain', 'tty', 'quiet', 'none', 'rawjson']), hidden=True)
 @DOCKER_ONLY
-def build(session: Session, directory: str, **given: Any) -> int:
+@_with_flags
+def build(session: Session, directory: str, flags: Flags) -> int:
     """Build an image from a Dockerfile and the files in DIRECTORY, and load it into the nodes.
 
     With - as DIRECTORY, standard input is a tar archive of the files, or a Dockerfile that needs none.
     """
-    command = _Command(session, Flags(**given), Env.real())
+    command = _Command(session, flags, Env.real())
     try:
         with at(0):
             return command.run(directory)
