@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
@@ -20,8 +21,8 @@ def image_options(command: Command) -> Command:
     """Adds `image_sources`, `registry_mirrors` and `insecure_registries`. Each is None if it is not given."""
     options = (
         click.option(
-            '--insecure-registry', 'insecure_registries', metavar='HOST[:PORT]', multiple=True,
-            callback=_matching(_HOST), help='A registry with any certificate or no TLS; may be repeated.',
+            '--insecure-registry', 'insecure_registries', metavar='HOST[:PORT]|CIDR', multiple=True,
+            callback=_hosts_or_networks, help='A registry with any certificate or no TLS; may be repeated.',
         ),
         click.option(
             '--registry-mirror', 'registry_mirrors', metavar='[REGISTRY=]URL', multiple=True,
@@ -61,6 +62,19 @@ def _matching(pattern: str) -> Callable[[click.Context, click.Parameter, Sequenc
         return given if values else None
 
     return check
+
+
+def _hosts_or_networks(ctx: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
+    _matching(_HOST)(ctx, option, [value for value in values if not _is_network(value)])
+    return tuple(filter(None, values)) if values else None
+
+
+def _is_network(text: str) -> bool:
+    try:
+        ipaddress.ip_network(text, strict=False)
+    except ValueError:
+        return False
+    return '/' in text
 
 
 def parse_sources(text: str) -> tuple[str, ...]:

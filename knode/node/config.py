@@ -60,7 +60,7 @@ class NodeConfig(Config):
     )
     volume_stats_period_s: float = Field(60.0, gt=0, description='Interval between measurements of what claims use.')
     volume_pause_max_s: float = Field(
-        120.0, ge=0, description='Longest pause of pods while a backup copies their volumes; 0: never pause them.'
+        120.0, ge=0, description='Longest pause of pods while their volumes are copied; 0: never pause them.'
     )
     pod_manifest_path: Path | None = Field(None, description='Directory of static pod manifests.')
     components_dir: Path | None = Field(
@@ -151,7 +151,7 @@ class NodeConfig(Config):
         description='Mirrors to try before a registry: docker.io=https://a https://b,ghcr.io=https://c.',
     )
     insecure_registries: tuple[str, ...] = Field(
-        (), description='HOST[:PORT] of registries with any certificate or no TLS. Local ones without TLS need none.'
+        (), description='HOST[:PORT] or CIDR of registries with any certificate or no TLS. Local HTTP needs no entry.'
     )
     registry_port: int = Field(
         0, ge=0, le=65535, description="Port of the cluster's own registry, whose images are read from --image-dir."

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
+import socket
 import ssl
 from urllib.parse import parse_qs
 
@@ -193,10 +195,27 @@ def server_context(authority, *, wants_client=False):
 
 
 @pytest.mark.parametrize('scheme', ['https', 'http'])
-async def test_an_insecure_registry_has_any_certificate_or_no_tls(serve, connect, home, scheme):
+@pytest.mark.parametrize('network', ['', '127.0.0.0/24'])
+async def test_an_insecure_registry_has_any_certificate_or_no_tls(serve, connect, home, scheme, network):
     registry = await serve(server_context(Authority(home)) if scheme == 'https' else None)
-    repository = connect(registry, VALID, insecure=[registry.address])
+    repository = connect(registry, VALID, insecure=[network or registry.address])
     assert await repository.document('manifests/1') == scheme.encode()
+
+
+@pytest.mark.parametrize('scheme', ['https', 'http'])
+async def test_a_name_is_insecure_if_all_its_addresses_are_in_insecure_networks(
+    serve, connect, home, monkeypatch, scheme
+):
+    async def look_up(_name, port, **_):
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, '', (ip, port)) for ip in ('127.0.0.1', '127.0.1.1')]
+
+    registry = await serve(server_context(Authority(home)) if scheme == 'https' else None)
+    registry.address = registry.address.replace('127.0.0.1', 'r.test')
+    monkeypatch.setenv('NO_PROXY', '*')
+    monkeypatch.setattr(asyncio.get_running_loop(), 'getaddrinfo', look_up)
+    with pytest.raises(RegistryUnreachable, match=r'Get "https://r\.test'):
+        await connect(registry, VALID, insecure=['127.0.0.0/24', '::1/128']).document('manifests/1')
+    assert await connect(registry, VALID, insecure=['127.0.0.0/16']).document('manifests/1') == scheme.encode()
 
 
 @pytest.mark.parametrize('tool', ['docker', 'containers'])

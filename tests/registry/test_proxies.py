@@ -99,6 +99,7 @@ async def test_a_socks_proxy_gets_the_login_and_the_name_of_the_registry(monkeyp
 
     async with proxy(socks) as address:
         monkeypatch.setenv('HTTP_PROXY', f'socks5://u:p@{address}')
+        monkeypatch.setenv('HTTPS_PROXY', '127.0.0.1:9')  # TLS is tried first, and must not ask the machine's resolver
         assert await manifest(Hosts.of({}, ['r.test'])) == b'{}'
     assert heard == [b'\1\1u\1p', b'\5\1\0\3\6r.test\0\x50', b'GET /v2/app/manifests/1 HTTP/1.1']
 
@@ -134,3 +135,17 @@ async def test_a_registry_is_reachable_although_its_first_addresses_are_not(monk
     monkeypatch.setattr(asyncio.get_running_loop(), 'getaddrinfo', AsyncMock(return_value=found))
     env = SimpleNamespace(clock=Env.real().clock, net=SimpleNamespace(connect=connect))
     assert await Reach(env, Hosts()).why_not('r.test') == ''
+
+
+@pytest.mark.parametrize('insecure', ['r.test', '127.0.0.0/8'])
+@pytest.mark.parametrize('open_port', [80, 443])
+async def test_an_insecure_registry_is_reachable_at_the_port_of_either_scheme(monkeypatch, insecure, open_port):
+    async def connect(factory, host, port):
+        if port != open_port:
+            raise ConnectionRefusedError
+        return Mock(), None
+
+    found = [(0, socket.SOCK_STREAM, 0, '', ('127.0.0.1', 0))]
+    monkeypatch.setattr(asyncio.get_running_loop(), 'getaddrinfo', AsyncMock(return_value=found))
+    env = SimpleNamespace(clock=Env.real().clock, net=SimpleNamespace(connect=connect))
+    assert await Reach(env, Hosts.of({}, [insecure])).why_not('r.test') == ''

@@ -163,6 +163,15 @@ async def test_a_login_is_not_sent_without_tls_or_to_the_nodes_own_ports(insecur
     assert http.request.await_count == 1
 
 
+async def test_an_insecure_network_does_not_let_a_registry_lead_to_the_nodes_own_ports():
+    moved = Mock(status=302, headers={'Location': 'http://127.0.0.1:1/'})
+    http = SimpleNamespace(request=AsyncMock(return_value=moved))
+    hosts = Hosts(is_in_networks={'127.0.0.1': True})
+    repository = Repository(Web(Env.real(), hosts, http), Endpoint.of('r.test', 'https'), 'app', None, Keyring())
+    with pytest.raises(RegistryRefused, match='which is an address of the node'):
+        await repository.request('GET', 'manifests/1', {})
+
+
 async def test_a_busy_registry_is_retried_after_its_retry_after_time(node, served):
     served.content.image('app', '1', FILES)
     served.manners.answers = [(429, {'Retry-After': '1'}), (503, {})]

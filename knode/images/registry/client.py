@@ -11,7 +11,7 @@ import errno
 import ipaddress
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import aiohttp
 import orjson
@@ -67,6 +67,7 @@ class Repository:
     ) -> None:
         """keyring: the credentials for hosts that the endpoint redirects to. pushing: each token has to allow that."""
         self._web, self.endpoint, self._login, self._keyring = web, endpoint, login, keyring
+        self._hosts = web.hosts
         self._name = f'{endpoint.url.path}/{name}'.strip('/')
         self._authorizations: dict[URL, str] = {}
         """The Authorization header for each origin."""
@@ -90,10 +91,11 @@ class Repository:
         body:  returns the body anew for each attempt.
         """
         if not self._knows_scheme:
-            await self._prefer_tls()
+            await self._choose_scheme()
             self._knows_scheme = True
         if isinstance(path, URL):
-            self._check_target(url := path)
+            url = path
+            await self._check_target(url)
         else:
             url = self.endpoint.url.origin() / 'v2' / self._name / path
         if self.endpoint.stands_for:
@@ -167,7 +169,7 @@ class Repository:
     def _login_at(self, url: URL) -> Login | None:
         if url.origin() == self.endpoint.url.origin():
             return self._login
-        if url.scheme == 'http' and not (self.endpoint.url.scheme == 'http' and self._web.hosts.plain(url)):
+        if url.scheme == 'http' and not (self.endpoint.url.scheme == 'http' and self._hosts.plain(url)):
             return None
         return next(iter(self._keyring.logins(f'{host_of(url)}{url.path.removeprefix("/v2")}')), None)
 
@@ -176,8 +178,8 @@ class Repository:
         if login is not None and login.username == BEARER_USER:
             return login.password
         url = URL(challenge.realm)
-        self._check_target(url)
-        unprotected = (asker.scheme, url.scheme) == ('https', 'http') and not self._web.hosts.is_insecure(asker)
+        await self._check_target(url)
+        unprotected = (asker.scheme, url.scheme) == ('https', 'http') and not self._hosts.is_insecure(asker)
         if login is not None and unprotected:
             raise RegistryRefused(f'{asker.origin()} wants the login sent to {url.origin()}, which is not HTTPS')
         wanted = scopes(challenge, self._name, pushing=self._pushing)
@@ -224,21 +226,23 @@ class Repository:
         except (ValueError, KeyError, AttributeError):
             raise RegistryRefused(f'{url} gave no token') from None
 
-    async def _prefer_tls(self) -> None:
-        """Switch to HTTPS if an insecure registry speaks it, as Docker does. So does one with its own certificates."""
-        url = self.endpoint.url
-        if url.scheme != 'http' or self.endpoint.stands_for:
-            return
-        secure = URL(f'https://{self.endpoint.host}')
-        if self._web.hosts.is_insecure(url):
-            try:
-                async with asyncio.timeout(TLS_TRIAL_S):
-                    (await self._send('HEAD', secure / 'v2/', {})).release()
-            except (RegistryUnreachable, TimeoutError):
-                return
-        elif not certificates.files_of(self.endpoint.host):
-            return
-        self.endpoint = replace(self.endpoint, url=secure)
+    async def _choose_scheme(self) -> None:
+        """Use HTTPS if an insecure registry speaks it, as Docker does. So does one with its own certificates."""
+        self._hosts = await self._hosts.resolved(self.endpoint.url)
+        host = self.endpoint.host
+        secure = Endpoint.of(host, 'https')
+        if self._hosts.may_have_either_scheme(self.endpoint):
+            self.endpoint = secure if await self._answers(secure) else Endpoint.of(host, 'http')
+        elif not self.endpoint.stands_for and certificates.files_of(host):
+            self.endpoint = secure
+
+    async def _answers(self, endpoint: Endpoint) -> bool:
+        try:
+            async with asyncio.timeout(TLS_TRIAL_S):
+                (await self._send('HEAD', endpoint.url / 'v2/', {})).release()
+        except (RegistryUnreachable, TimeoutError):
+            return False
+        return True
 
     def _tls(self, url: URL) -> ssl.SSLContext | bool:
         """The TLS settings for a host; True for the usual ones. A token service may share the registry's authority."""
@@ -247,7 +251,7 @@ class Repository:
         host = host_of(url)
         if host not in self._contexts:
             files = certificates.files_of(host) or certificates.files_of(self.endpoint.host)
-            insecure = self._web.hosts.is_insecure(url)
+            insecure = self._hosts.is_insecure(url)
             is_usual = not (files or insecure)
             self._contexts[host] = is_usual or certificates.context(self._web.env.disk, files, insecure=insecure)
         return self._contexts[host]
@@ -262,20 +266,21 @@ class Repository:
                 return answer
             url = url.join(URL(answer.headers['Location'], encoded=True))
             answer.release()
-            self._check_target(url)
+            await self._check_target(url)
         raise RegistryRefused(f'{origin} redirected more than {REDIRECTS_MAX} times')
 
-    def _check_target(self, url: URL) -> None:
+    async def _check_target(self, url: URL) -> None:
         """Check the URL of a redirect or token service: a tenant's registry must not lead to the node's own ports."""
-        trusted = _is_inner(self.endpoint.url) or self._web.hosts.is_insecure(url)
+        trusted = _is_inner(self.endpoint.url) or self._hosts.is_listed(url)  # 0.0.0.0/0 opens none of these ports
         if _is_inner(url) and not trusted:
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.origin()}, which is an address of the node')
+        self._hosts = await self._hosts.resolved(url)
         if url.scheme != 'https' and not (url.scheme == 'http' and self._plain(url)):
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.with_query(None)}, which is not HTTPS')
 
     def _plain(self, url: URL) -> bool:
         """A registry without TLS may redirect to other hosts without TLS."""
-        return self.endpoint.url.scheme == 'http' or self._web.hosts.plain(url)
+        return self.endpoint.url.scheme == 'http' or self._hosts.plain(url)
 
     async def _send(
         self, method: str, url: URL, headers: Mapping[str, str], body: object = None

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import ipaddress
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+import socket
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 
 from yarl import URL
 
 from knode.images.reference import DOCKER_HUB
 
 HUB_ADDRESS = 'registry-1.docker.io'
+LOOKUP_S = 5.0
+Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +26,12 @@ class Endpoint:
     stands_for: str = ''
     """The mirrored registry."""
 
+    @classmethod
+    def of(cls, host: str, scheme: str) -> Endpoint:
+        """The endpoint of a registry itself. host: as in image names."""
+        address = HUB_ADDRESS if host == DOCKER_HUB else host
+        return cls(URL(f'{scheme}://{address}'), host)
+
 
 @dataclass(frozen=True, slots=True)
 class Hosts:
@@ -30,26 +40,63 @@ class Hosts:
     mirrors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     insecure: frozenset[str] = frozenset()
     """Hosts (with their port, if any) whose certificate is not verified, and that may use plain HTTP."""
+    networks: tuple[Network, ...] = ()
+    """The networks in which every host is insecure."""
+    is_in_networks: Mapping[str, bool] = field(default_factory=dict)
+    """What `resolved` has found out about each name or address."""
 
     @classmethod
-    def of(cls, mirrors: Mapping[str, str], insecure: Iterable[str]) -> Hosts:
+    def of(cls, mirrors: Mapping[str, str], insecure: Collection[str]) -> Hosts:
         """Build the settings from flags, in which several mirror URLs of one host are separated by blanks."""
-        return cls({host: tuple(urls.split()) for host, urls in mirrors.items()}, frozenset(insecure))
+        networks = tuple(filter(None, map(network_of, insecure)))
+        return cls({host: tuple(urls.split()) for host, urls in mirrors.items()}, frozenset(insecure), networks)
 
     def endpoints(self, host: str) -> tuple[Endpoint, ...]:
         mirrors = [URL(text if '://' in text else f'https://{text}') for text in self.mirrors.get(host, ())]
-        address = HUB_ADDRESS if host == DOCKER_HUB else host
-        scheme = 'http' if self.plain(URL(f'//{address}')) else 'https'
-        own = URL(f'{scheme}://{address}')
-        return (*(Endpoint(url, host_of(url), host) for url in mirrors), Endpoint(own, host))
+        plain = Endpoint.of(host, 'http')
+        own = plain if self.plain(plain.url) else Endpoint.of(host, 'https')
+        return (*(Endpoint(url, host_of(url), host) for url in mirrors), own)
+
+    async def resolved(self, url: URL) -> Hosts:
+        """These settings with the knowledge of whether the URL's host is in `networks`.
+
+        It is if all its addresses are, because a connection may go to any of them. Source: isCIDRMatch in moby.
+        """
+        name = url.raw_host or ''
+        if not self.networks or name in self.is_in_networks:
+            return self
+        try:
+            async with asyncio.timeout(LOOKUP_S):
+                rows = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError):  # the request reports it, unless a proxy knows the name
+            rows = []
+        addresses = [ipaddress.ip_address(row[4][0]) for row in rows]
+        inside = [any(address in network for network in self.networks) for address in addresses]
+        return replace(self, is_in_networks={**self.is_in_networks, name: bool(inside) and all(inside)})
+
+    def is_listed(self, url: URL) -> bool:
+        """Whether the URL's host is itself among the insecure ones, with its port or, for the usual one, without."""
+        return url.authority in self.insecure or host_of(url) in self.insecure
 
     def is_insecure(self, url: URL) -> bool:
-        """Whether the URL's host is listed, with its port or, for the usual one, without."""
-        return url.authority in self.insecure or host_of(url) in self.insecure
+        """Whether the URL's host is listed, or `resolved` has found it in an insecure network."""
+        return self.is_listed(url) or self.is_in_networks.get(url.raw_host or '', False)
+
+    def may_have_either_scheme(self, endpoint: Endpoint) -> bool:
+        """Whether both HTTPS and HTTP are tried. A mirror has only the scheme of its URL."""
+        return not endpoint.stands_for and self.is_insecure(endpoint.url)
 
     def plain(self, url: URL) -> bool:
         """Whether HTTP without TLS is allowed."""
         return self.is_insecure(url) or is_local(url.host or '')
+
+
+def network_of(text: str) -> Network | None:
+    """The network that an entry of `--insecure-registry` names in CIDR notation; None for any other entry."""
+    try:
+        return ipaddress.ip_network(text, strict=False) if '/' in text else None
+    except ValueError:
+        return None
 
 
 def host_of(url: URL) -> str:

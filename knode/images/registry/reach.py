@@ -27,10 +27,19 @@ class Reach:
         if self._env.clock.monotonic() < until:
             return why
         for endpoint in self._hosts.endpoints(host):
-            if not (why := await self._try(endpoint)):
-                return ''
+            for variant in await self._variants(endpoint):
+                why = await self._try(variant)
+                if not why:
+                    return ''
         self._unreachable[host] = self._env.clock.monotonic() + REMEMBERED_S, why
         return why
+
+    async def _variants(self, endpoint: Endpoint) -> list[Endpoint]:
+        """An endpoint with each scheme that a pull may use. The schemes have different ports and proxies."""
+        hosts = await self._hosts.resolved(endpoint.url)
+        if hosts.may_have_either_scheme(endpoint):
+            return [Endpoint.of(endpoint.host, scheme) for scheme in ('https', 'http')]
+        return [endpoint]
 
     async def _try(self, endpoint: Endpoint) -> str:
         proxy = proxy_of(endpoint.url)
