@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from kcore import routine
 from kcore.tasks import start_detached, stop
 
 PERIOD_S = 0.25
@@ -43,7 +44,7 @@ class Arrivals:
 
     async def _poll(self) -> None:
         while self._waiters:
-            await asyncio.sleep(PERIOD_S)
+            await routine.sleep(PERIOD_S)
             offers = {name: self.offer(name) for name in {waiter.reference for waiter in self._waiters}}
             for waiter in [waiter for waiter in self._waiters if offers[waiter.reference] != waiter.seen]:
                 self.remove(waiter)

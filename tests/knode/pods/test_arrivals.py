@@ -6,7 +6,10 @@ import asyncio
 
 import pytest
 
+from kcore import routine
+from kcore.sim import World
 from kctl.testing.rig import VirtualNode
+from knode.images.arrivals import Arrivals, Waiter
 from knode.images.catalogue import Image
 from knode.node.errors import ImageError
 
@@ -80,3 +83,21 @@ def test_a_pod_starts_as_soon_as_its_image_has_arrived(tmp_path, way, policy, so
         assert 'running' in state, state
 
     node.run(script)
+
+
+def test_an_idle_cluster_in_virtual_time_does_not_poll_for_images():
+    asked = []
+
+    def offer(name):
+        asked.append(name)
+        return ''
+
+    async def script():
+        routine.ACTIVITY.set(routine.Activity())
+        arrivals = Arrivals(offer)
+        arrivals.add(Waiter(NAME, '', lambda: None))
+        await asyncio.sleep(60)
+        await arrivals.close()
+
+    World(1).run(script())
+    assert asked == [NAME]
