@@ -32,9 +32,10 @@ def test_a_base_is_pulled_once_from_a_mirror_and_a_built_image_is_found_by_its_n
 
 
 @pytest.mark.needs('docker-registry', 'skopeo')
-def test_docker_registry_takes_a_push_and_skopeo_reads_it_and_the_archive(project, address):  # noqa: F811
+@pytest.mark.parametrize('push', ['--push', '--output=type=image,push=true'])
+def test_docker_registry_takes_a_push_and_skopeo_reads_it_and_the_archive(project, address, push):  # noqa: F811
     name = f'{address}/me/app:1'
-    image = project.build('FROM scratch\nCOPY Dockerfile /\nLABEL a=b', '--push', '-t', name)
+    image = project.build('FROM scratch\nCOPY Dockerfile /\nLABEL a=b', push, '-t', name)
     for source in (
         f'docker://{name}',
         *(f'{form}:{project.folder}/image.tar' for form in ('oci-archive', 'docker-archive')),

@@ -7,13 +7,10 @@ import stat
 
 import pytest
 
-from tests.support.builds import Built
+from tests.support.builds import KILL_EVERY, Built
 from tests.support.steps import stepping
 
 pytestmark = pytest.mark.needs('minutes')
-
-EVERY = int(os.environ.get('KUBELING_TEST_KILL_EVERY', '11'))
-"""The distance between the steps at which a build is killed."""
 
 
 def test_a_full_disk_leaves_the_earlier_archive_and_is_not_blamed_on_the_cache(project):
@@ -56,7 +53,7 @@ def test_a_kill_at_any_step_leaves_each_output_old_or_new_and_the_next_build_rig
         steps = kctl.run(*build).steps
         assert steps > 50
         earlier = 'earlier'
-        for number in range(1, steps + 1, EVERY):
+        for number in range(1, steps + 1, KILL_EVERY):
             project.write({'a': (new := f'version {number}')})
             step = kctl.run(*build, kill_at=number).step
             assert versions() <= {earlier, new}, step

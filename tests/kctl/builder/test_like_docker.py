@@ -105,6 +105,7 @@ def test_a_comment_in_a_path_and_a_sparse_file_get_warnings(project):
 
 CAUSES = {
     'EXPOSE 80 # http': 'A comment needs a line of its own',
+    'USER user # not root\nRUN true': 'A comment needs a line of its own',
     'COPY --chmod=755 e.sh /\nRUN ["/e.sh"]': 'Check its #! line, also for Windows line ends',
     'RUN echo httpd: bind: Permission denied; exit 1': 'With `RUN --network=none` it has ports of its own',
 }
