@@ -26,7 +26,7 @@ def git_warning(path: Path, content: str) -> list[str]:
     argv = ['git', '-c', 'core.fsmonitor=false', '-C', str(path.parent), 'check-ignore', '-q', f'./{path.name}']
     try:
         code = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode  # noqa: S603
-    except FileNotFoundError:  # without Git, nobody commits here
+    except FileNotFoundError:  # Git is not installed
         return []
     return [f'! {path} has {content}, and Git does not ignore it; add it to .gitignore.'] if code == 1 else []
 

@@ -35,7 +35,7 @@ SECRET_PATTERNS = (
 
 
 def has_remains(data: Path) -> bool:
-    """Whether a directory has what is left of a cluster that somebody has tried to remove by hand."""
+    """Whether a directory has what is left of a cluster that the user has tried to remove by hand."""
     return any(any(data.glob(sign)) for sign in REMAINS)
 
 

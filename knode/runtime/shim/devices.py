@@ -56,8 +56,8 @@ def make_node(path: str, like: os.stat_result, first_id: int = 0) -> bool:
 
 def root_may_change(found: os.stat_result) -> bool:
     """Whether root of the caller's user namespace may change a file. It may not if the namespace lacks the owner."""
-    nobody = int(host.read_file('/proc/sys/kernel/overflowuid'))
-    return found.st_uid != nobody or userns.has_all_ids()
+    unmapped = int(host.read_file('/proc/sys/kernel/overflowuid'))
+    return found.st_uid != unmapped or userns.has_all_ids()
 
 
 def protect(tree: int) -> int:
