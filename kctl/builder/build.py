@@ -44,7 +44,7 @@ from knode.node.errors import ImageError
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 
-RULES = 2
+RULES = 3
 """Part of each step's key. It grows when the builder gives another result for the same step."""
 _EPOCH = '1970-01-01T00:00:00Z'
 

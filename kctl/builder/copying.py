@@ -119,16 +119,21 @@ class Copier:
                 self._put(pick, top, target)
 
     def _make_directories(self, path: str, mode: int = 0o755) -> None:
-        missing, path = [], os.path.realpath(path)
+        """Create what is missing of a path. As with mkdir(2), a set-gid directory passes on its group and that bit."""
+        missing = []
+        path = os.path.realpath(path)
         while not os.path.lexists(path):
             missing.append(path)
             path = os.path.dirname(path)
         if not os.path.isdir(path):
             raise BuildError(f'{path} is not a directory in the image')
+        parent = os.stat(path)
+        set_gid = parent.st_mode & stat.S_ISGID
+        group = self._owners.of(path, path, parent)[1] if set_gid else 0
         for made in reversed(missing):
             os.mkdir(made)
-            self._own(made, self._owner or ROOT)
-            os.chmod(made, mode if made == missing[0] else 0o755)
+            self._own(made, self._owner or (0, group))
+            os.chmod(made, set_gid | (mode if made == missing[0] else 0o755))
 
     def _copy_directory(self, pick: Pick, target: str) -> None:
         self._make_directories(target, modes.changed(stat.S_IFDIR | 0o755, self._step.chmod))

@@ -15,15 +15,17 @@ from tests.support.builds import ALL_IDS
 pytestmark = pytest.mark.needs('minutes')
 
 OWNERS = r"""
-FROM base
+FROM base AS first
 COPY --chown=later s/f /t/unknown-user
 COPY --chown=nginx:nobody-knows s/f /t/unknown-group
 RUN echo 'more:x:77:user' >> /etc/group && mkdir -m 770 /made && chown 1000:5 /made
 FROM base
-COPY --from=0 /t /t
-COPY --from=0 /etc/group /etc/
+COPY --from=first /t /t
+COPY --from=first /etc/group /etc/
+COPY s/f /shared/a/b/
+COPY --chown=5 s/f /shared/c/
 USER user
-RUN --mount=source=s,target=/m,rw --mount=from=0,source=/made,target=/n,rw --mount=type=ssh \
+RUN --mount=source=s,target=/m,rw --mount=from=first,source=/made,target=/n,rw --mount=type=ssh \
     touch /m/new /n/new && stat -c '%u:%g %a' /m /n > /tmp/mounts && id -G > /tmp/groups
 USER user:50
 RUN id -G >> /tmp/groups
@@ -36,6 +38,13 @@ def test_owners_groups_and_modes_are_those_of_docker(project):
     (project.context / 's').chmod(0o777)
     image = project.build(OWNERS)
     assert image.below('/t') == {'unknown-user': '0:0 644', 'unknown-group': '101:101 644'}
+    assert image.below('/shared') == {
+        'a': '0:50 2755',
+        'a/b': '0:50 2755',
+        'a/b/f': '0:0 644',
+        'c': '5:5 2755',
+        'c/f': '5:5 644',
+    }
     assert project.warnings() == [
         'the image has no user later yet, so the files belong to root.',
         "the image has no group nobody-knows yet, so the files belong to the user's group.",
