@@ -48,7 +48,7 @@ class Hosts:
     @classmethod
     def of(cls, mirrors: Mapping[str, str], insecure: Collection[str]) -> Hosts:
         """Build the settings from flags, in which several mirror URLs of one host are separated by blanks."""
-        networks = tuple(filter(None, map(network_of, insecure)))
+        networks = tuple(network for network in map(network_of, insecure) if network is not None)
         return cls({host: tuple(urls.split()) for host, urls in mirrors.items()}, frozenset(insecure), networks)
 
     def endpoints(self, host: str) -> tuple[Endpoint, ...]:
