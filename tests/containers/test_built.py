@@ -33,13 +33,14 @@ async def test_a_build_that_is_killed_at_any_step_leaves_the_pod_of_the_earlier_
         assert first.code == 0, first.output
         before = await pods.idle('earlier', image=name)
         for number in itertools.count(1, KILL_EVERY):
-            last = kctl.run('image', 'build', '-t', name, f'--build-arg=V={number}', '.', kill_at=number)
-            if not last.step:
-                break
+            killed = kctl.run('image', 'build', '-t', name, f'--build-arg=V={number}', '.', kill_at=number)
+            if not killed.step or f'node-2: loaded {name}' in killed.output:
+                break  # the later steps remove the drafts of killed builds, so each kill would add more steps
+        last = kctl.run('image', 'build', '-t', name, '--build-arg=V=last', '.')
     remove_tree(tmp_path / 'cache')
     assert last.code == 0, last.output
     assert number > 1, 'no build was killed'
     assert pods.sh('earlier', 'cat /version') == 'first'
     after = await pods.ready('earlier')
     assert after['status']['containerStatuses'] == before['status']['containerStatuses']
-    assert await pods.script('cat /version', image=name) == [str(number)]
+    assert await pods.script('cat /version', image=name) == ['last']
