@@ -165,6 +165,7 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice
         bound = f'{config.listen.rpartition(":")[0]}:{port}'
         server.config = config.model_copy(update={'listen': bound})  # the next server of this process keeps the port
         address = config.advertise or f'{host}:{port}'
+        server.relay.address = address
         async with asyncio.TaskGroup() as group:
             accepting = tasks.start_essential(group, 'door', door.run())
             log.info('serving', address=address, rv=server.cache.revision)

@@ -10,11 +10,13 @@ from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import parse_qs, unquote
 
+from kcore.contracts import catchup
+
 _VERBS = {'GET': 'get', 'HEAD': 'get', 'POST': 'create', 'PUT': 'update', 'PATCH': 'patch', 'DELETE': 'delete'}
 _NAMESPACE_SUBRESOURCES = frozenset({'status', 'finalize'})
 LOG_TAIL = '/loki/api/v1/tail'
 LONG_SUBRESOURCES = frozenset({'exec', 'attach', 'portforward', 'proxy', 'log'})
-LONG_PATHS = frozenset({'/debug/store/watch', LOG_TAIL})
+LONG_PATHS = frozenset({'/debug/store/watch', LOG_TAIL, catchup.PATH})
 QUERY_FIELDS_MAX = 1_000
 """Query parameters of one request; more is 400."""
 KNOWN_TARGETS_MAX, KNOWN_TARGET_CHARS_MAX = 4_096, 512

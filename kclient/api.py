@@ -18,8 +18,10 @@ import orjson
 from kclient.errors import ApiError, BadRequest, Timeout, Unavailable, failure, from_status
 from kclient.kubeconfig import ClientConfig
 from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
+from kclient.progress import Progress
 from kclient.release import Release
 from kclient.transport import READS, WATCHES, Call, HttpTransport, Observer
+from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.gvk import BadNameError, Resource
@@ -60,6 +62,7 @@ class Client:
         """observe: is called for every request that was sent, retries included; for metrics."""
         self.env = env
         self.release = Release()
+        self.progress = Progress()
         self._transport = HttpTransport(config, env, user_agent, observe)
         self._lane = ''
         self._turns = Turns(REQUESTS_AT_ONCE, PATIENCE_S)
@@ -95,6 +98,12 @@ class Client:
         """A view with its own limit on concurrent requests. It shares connections only with views of the same name."""
         view = copy.copy(self)
         view._lane, view._turns = name, Turns(at_once, PATIENCE_S)
+        return view
+
+    def of_component(self, name: str) -> Client:
+        """A view for one of Kubeling's own components, with a new `progress` that API servers ask about."""
+        view = copy.copy(self)
+        view.progress = Progress(name)
         return view
 
     def guarded(self, check: Callable[[], float]) -> Client:
@@ -263,6 +272,8 @@ class Client:
         params |= {'sendInitialEvents': 'true', 'resourceVersionMatch': 'NotOlderThan'} if initial_events else {}
         headers = {'Accept': _PARTIAL} if metadata_only else {}
         headers['Accept-Encoding'] = 'identity'  # a decompressor would take memory for as long as the watch lasts
+        if self.progress.component:
+            headers[catchup.HEADER] = self.progress.component
         call = Call(
             'GET', _collection(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES
         )
@@ -272,6 +283,10 @@ class Client:
             if response.status >= 400:
                 raise await _error(response)
             self.release.hear(response.headers.get(RELEASE_HEADER))
+            if RELEASE_HEADER in response.headers:
+                self.progress.aggregated.discard(r)
+            else:
+                self.progress.aggregated.add(r)
             async for line in _frames(response):
                 frame = orjson.loads(line)
                 yield WatchEvent(frame['type'], frame['object'])
@@ -378,6 +393,13 @@ def _delete_options(
     if preconditions:
         options['preconditions'] = preconditions
     return options
+
+
+async def expect_success(response: aiohttp.ClientResponse) -> None:
+    """Read and discard the response to a raw request. Raises ApiError if it is a failure."""
+    if response.status >= 400:
+        raise await _error(response)
+    await _body(response)
 
 
 async def _body(response: aiohttp.ClientResponse) -> bytes:

@@ -15,6 +15,7 @@ import structlog
 
 from kclient.api import Client
 from kclient.errors import BadRequest, ClientError, Expired, Invalid, NotFound
+from kclient.progress import Position
 from kclient.reflector import Begin, Commit, Delete, List, Lost, Put, Reflector, Refused, StoreOp, Stream, Watch
 from kclient.store import IndexFn, Objects, Store
 from kcore import routine
@@ -79,6 +80,7 @@ class Informer:
         self._handlers: list[Handler] = []
         self._staged: dict[str, Obj] | None = None
         self._synced = asyncio.Event()
+        self._position = Position(r)
         self.resource_version = ''
         """Revision of the latest complete list."""
         self.seen_revision = 0
@@ -99,9 +101,14 @@ class Informer:
 
     async def run(self) -> NoReturn:
         """List, watch, for ever; failures are retried with pauses of 0.1 s up to 5 s."""
+        with self._client.progress.following(self._position):
+            await self._reflect()
+
+    async def _reflect(self) -> NoReturn:
         machine, backoff = Reflector(), Backoff(RELIST_BASE_S, RELIST_CAP_S, self._client.env.rng)
         while True:
             began = self._client.env.clock.monotonic()
+            wanted = self._client.progress.wanted
             progressed = absent = False
             try:
                 progressed = await self._step(machine)
@@ -109,6 +116,7 @@ class Informer:
                 absent = self.resource.optional and isinstance(e, NotFound)
                 if absent:
                     self.apply((Begin(), Commit('')))
+                    self._position.revision = wanted
                 gone = absent or isinstance(e, Expired)
                 machine.feed(Lost(gone=gone))
                 say = log.debug if gone else log.warning
@@ -116,8 +124,12 @@ class Informer:
             # A server that ends every call at once without news must not be asked in a tight loop.
             if progressed or self._client.env.clock.monotonic() - began >= HEALTHY_S:
                 backoff.reset()
+            elif absent:
+                with contextlib.suppress(TimeoutError):
+                    async with routine.timeout(backoff.next()):
+                        await self._client.progress.wants_more_than(wanted)
             else:
-                await (routine.sleep if absent else asyncio.sleep)(backoff.next())
+                await asyncio.sleep(backoff.next())
 
     async def _step(self, machine: Reflector) -> bool:
         """Make the reflector's next request. Returns whether that made progress."""
@@ -151,6 +163,8 @@ class Informer:
             async with asyncio.timeout(INITIAL_EVENTS_S if streams else None) as patience, contextlib.aclosing(events):
                 async for event in events:
                     self.apply(machine.feed(event))
+                    if event.type == 'BOOKMARK' and machine.in_step:
+                        self._client.progress.note_bookmark(self._position, event.object)
                     if machine.in_step and patience.when() is not None:
                         patience.reschedule(None)
                     progressed = progressed or event.type != 'ERROR'

@@ -24,6 +24,8 @@ RETRY_CAP_S = 60.0
 OVERALL_PER_S = 10.0
 OVERALL_BURST = 100
 """Rate-limited adds of all keys together: this many at once, then OVERALL_PER_S."""
+RETRIES_AWAITED = 8
+"""A failing key counts as work for so many retries. They outlast conflicts, and a lasting failure blocks no wait."""
 
 
 class ThreeSets(Generic[K]):
@@ -130,6 +132,8 @@ class WorkQueue(Generic[K]):
         self._sets: ThreeSets[K] = ThreeSets()
         self._delays: Delays[K] = Delays()
         self._failures: dict[K, int] = {}
+        self._postponed: set[K] = set()
+        """The delayed keys that have a change to apply, unlike those that only wait for a time."""
         self._bucket_at = 0.0
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._routine: dict[K, routine.Timer] = {}
@@ -156,6 +160,10 @@ class WorkQueue(Generic[K]):
         """Something is queued or in work (what is delayed does not count)."""
         return not self._sets.idle
 
+    def has_work(self) -> bool:
+        """Whether a key is queued, in work, postponed, or waiting for one of its first retries."""
+        return self.busy or bool(self._postponed)
+
     def add(self, key: K) -> None:
         if self._sets.add(key):
             self._became_takeable(key)
@@ -166,6 +174,11 @@ class WorkQueue(Generic[K]):
             return
         self._delays.add(key, self._env.clock.monotonic() + seconds)
         self._arm()
+
+    def postpone(self, key: K, seconds: float) -> None:
+        """`add_after` for work that is due already, and that `has_work` therefore counts."""
+        self._postponed.add(key)
+        self.add_after(key, seconds)
 
     def add_routine(self, key: K, period_s: float, settle_s: float) -> None:
         """`add_after` with a `kcore.routine` timer."""
@@ -185,6 +198,8 @@ class WorkQueue(Generic[K]):
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         self.retries += 1
+        if failures < RETRIES_AWAITED:
+            self._postponed.add(key)
         own = min(self._cap_s, self._base_s * 2 ** min(failures, 40))
         self.add_after(key, max(own, self._overall()) if shared else own)
 
@@ -202,6 +217,7 @@ class WorkQueue(Generic[K]):
             if key is not None:
                 now = self._env.clock.monotonic()
                 self._taken_at[key] = now
+                self._postponed.discard(key)
                 self.on_take(now - self._queued_at.pop(key, now))
                 return key
             waiter = asyncio.get_running_loop().create_future()

@@ -16,9 +16,11 @@ from typing import NoReturn
 import structlog
 
 from kclient.api import Client
+from kclient.catchup import answer_questions
 from kclient.informer import InformerSet, strip_managed_fields
 from kcontrol.config import ControlConfig
 from kcore.backoff import Backoff
+from kcore.contracts import catchup
 from kcore.contracts.ingress import GATEWAYS, INGRESSES
 from kcore.env import Env, Process
 from kcore.log import DESCRIPTOR
@@ -43,10 +45,20 @@ PACKAGES = Path(__file__).resolve().parent.parent
 class Proxies:
     def __init__(self, client: Client, env: Env, config: ControlConfig) -> None:
         self._env, self._config = env, config
-        self._informers = InformerSet(client, transform=strip_managed_fields)
+        self._client = client.of_component(catchup.component(catchup.MANAGER, config.identity))
+        self._client.progress.dependencies = self._wanted
+        self._informers = InformerSet(self._client, transform=strip_managed_fields)
         self._used, self._unused = asyncio.Event(), asyncio.Event()
         for resource in (INGRESSES, GATEWAYS):
             self._informers.get(resource, metadata_only=True).on_change(self._count)
+
+    def _wanted(self) -> list[str]:
+        """The component names of the proxies that should run."""
+        numbers = range(1, self._config.ingress_processes + 1) if self._used.is_set() else ()
+        return [catchup.component(catchup.INGRESS, self._identity(number)) for number in numbers]
+
+    def _identity(self, number: int) -> str:
+        return f'{self._config.identity}-{number}'
 
     def _count(self, old: Obj | None, new: Obj | None) -> None:
         used = any(len(informer.store) for informer in self._informers)
@@ -56,6 +68,7 @@ class Proxies:
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             self._informers.start(group)
+            start_restarting(group, 'progress', partial(answer_questions, self._client), self._env)
             for number in range(1, self._config.ingress_processes + 1):
                 start_restarting(group, 'ingress proxy', partial(self._on_demand, number), self._env)
 
@@ -90,7 +103,7 @@ class Proxies:
         assert config.ingress_kubeconfig is not None
         command = [
             sys.executable, '-m', 'kingress', '--kubeconfig', str(config.ingress_kubeconfig.absolute()),
-            '--identity', f'{config.identity}-{number}', '--log-level', config.log_level, '--supervised',
+            '--identity', self._identity(number), '--log-level', config.log_level, '--supervised',
             '--private-ranges', ','.join(config.private_ranges),
         ]  # fmt: skip
         ours, theirs = socket.socketpair()

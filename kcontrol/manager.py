@@ -28,6 +28,7 @@ from kcontrol.scheduler.cycle import WRITERS, run_scheduler
 from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.backoff import Backoff
+from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.process import Ready
 from kcore.tasks import start_essential
@@ -109,7 +110,8 @@ class Manager:
 
         async def lead() -> None:
             served = await self._served(client, chosen)
-            self.runner = Runner(guarded, self._env, self._config, served, metrics=self.metrics)
+            own = guarded.of_component(catchup.CONTROLLERS)
+            self.runner = Runner(own, self._env, self._config, served, metrics=self.metrics)
             try:
                 await self.runner.run()
             finally:

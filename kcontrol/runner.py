@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from functools import partial
 from itertools import count
 from typing import NoReturn
 
@@ -14,6 +15,7 @@ import structlog
 from structlog.contextvars import bound_contextvars
 
 from kclient.api import Client
+from kclient.catchup import answer_questions
 from kclient.causes import caused_by
 from kclient.discovery import Discovery
 from kclient.errors import ApiError, Conflict, Deposed, NotFound
@@ -60,6 +62,7 @@ class Runner:
     ) -> None:  # fmt: skip
         self._env, self.metrics = env, metrics if metrics is not None else Metrics()
         self._informers = InformerSet(client, transform=strip_managed_fields)
+        self._client = client
         self._reconciles = count(1)
         self._recorders: list[EventRecorder] = []
         self._running: list[tuple[Controller | Loop, Ctx]] = []
@@ -67,6 +70,7 @@ class Runner:
         for declared in controllers:
             recorder = EventRecorder(client, env, component_of(declared.name))
             queue: WorkQueue[str] = WorkQueue(env)
+            client.progress.track(f'{declared.name} controller', queue.has_work)
             ctx = Ctx(
                 client.lane('controllers', REQUESTS_AT_ONCE),
                 env,
@@ -113,7 +117,9 @@ class Runner:
                 self._informers.start(group)
                 for recorder in self._recorders:
                     start_restarting(group, 'event recorder', recorder.run, self._env)
-                await self._informers.synced()
+                start_restarting(group, 'progress', partial(answer_questions, self._client), self._env)
+                with self._client.progress.working('start'):
+                    await self._informers.synced()
                 self.metrics.watch_volumes(self._volumes)
                 log.info('caches synced', kinds=len(list(self._informers)))
                 for declared, ctx in self._running:
@@ -209,7 +215,7 @@ async def work_once(declared: Controller, ctx: Ctx, key: str) -> str:
     """
     if not ctx.sees_itself(key):
         # It would decide from what it has itself changed since, and meet a conflict. The event of its write is coming.
-        ctx.queue.add_after(key, BEHIND_S)
+        ctx.queue.postpone(key, BEHIND_S)
         return 'behind'
     if key in ctx.expectations and ctx.get(declared.primary, key) is None:
         ctx.expectations.forget(key)
@@ -234,7 +240,9 @@ async def work_once(declared: Controller, ctx: Ctx, key: str) -> str:
     ctx.queue.forget(key)
     if result is None:
         return 'success'
-    if result.settle_s is None:
+    if result.settle_s is None and result.after_s <= 0:
+        ctx.queue.postpone(key, RECHECK_MIN_S)
+    elif result.settle_s is None:
         ctx.queue.add_after(key, max(result.after_s, RECHECK_MIN_S))
     else:
         ctx.queue.add_routine(key, result.after_s, result.settle_s)

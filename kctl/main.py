@@ -31,6 +31,7 @@ VERBS = {
     'api-versions': 'kctl.verbs.api_resources:versions',
     'apply': 'kctl.verbs.apply:command',
     'backup': 'kctl.verbs.backup:backup',
+    'caught-up': 'kctl.verbs.caught_up:command',
     'cluster': 'kctl.verbs.cluster:command',
     'cluster-info': 'kctl.verbs.cluster_info:command',
     'completion': 'kctl.verbs.completion:command',

@@ -7,9 +7,11 @@ from functools import partial
 from typing import NoReturn
 
 from kclient.api import Client
+from kclient.catchup import answer_questions
 from kclient.election import LeaderElector
 from kclient.informer import InformerSet, by_namespace, strip_managed_fields
-from kcore.contracts import ingress
+from kclient.progress import Wakeup
+from kcore.contracts import catchup, ingress
 from kcore.contracts.simulation import REAL_NODES
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
@@ -47,7 +49,9 @@ def _slim(obj: Obj) -> None:
 
 class Controller:
     def __init__(self, client: Client, identity: str, dial: Dial, connections_max: int = CONNECTIONS_MAX) -> None:
+        client = client.of_component(catchup.component(catchup.INGRESS, identity))
         self._client, self._env = client, client.env
+        self._identity = identity
         self._informers = InformerSet(client, transform=_slim)
         self._pool = Pool(Endpoints(self._informers.get(ENDPOINTSLICES)).lookup, dial)
         self.server = Server(self._pool, self._env.rng, connections_max)
@@ -60,9 +64,23 @@ class Controller:
         self._plan = self._next = self._empty_plan(Shares({}))
         """The plan in use. It serves until the next one is complete."""
         self._writer: Writer | None = None
-        self._stale = asyncio.Event()
+        self._stale = Wakeup()
+        client.progress.track('routes', self._stale.has_work)
+        client.progress.track('statuses and Services', self._has_writes)
+        client.progress.dependencies = self._awaited_leader
         for resource, informer in watched.items():
             informer.on_change(partial(self._on_change, resource))
+
+    def _has_writes(self) -> bool:
+        """Whether this process has writes to send, or sees some while no process leads."""
+        if self._writer is not None:
+            return self._writer.has_work()
+        return bool(self._plan.writes) and self._elector.holder in {'', self._identity}
+
+    def _awaited_leader(self) -> list[str]:
+        """The leader's component name, if it has yet to send writes that this process sees."""
+        leader = self._elector.holder
+        return [catchup.component(catchup.INGRESS, leader)] if leader and self._plan.writes else []
 
     def _on_change(self, resource: Resource, old: Obj | None, new: Obj | None) -> None:
         obj = new or old or {}
@@ -80,6 +98,7 @@ class Controller:
         """
         async with asyncio.TaskGroup() as group:
             self._informers.start(group)
+            start_restarting(group, 'progress', partial(answer_questions, self._client), self._env)
             for informer in self._informers:
                 await informer.synced()
             start_restarting(group, 'planner', self._follow, self._env)

@@ -53,6 +53,10 @@ class Writer:
             if any(uid_of(store.get(key_of(obj)) or {}) == uid_of(obj) for store in plan.stores.values()):
                 self._events.event(obj, 'Normal', RESOLVED, f'{reason} no longer applies: {message}')
 
+    def has_work(self) -> bool:
+        """Whether writes of the plan remain to be sent."""
+        return self._writes.has_work()
+
     async def run(self) -> None:
         try:
             async with asyncio.TaskGroup() as group:

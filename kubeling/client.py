@@ -1,6 +1,7 @@
 """An asyncio client for any Kubernetes, with informers, work queues and leader election. See `kctl help python-api`."""
 
 from kclient.api import Client
+from kclient.catchup import caught_up
 from kclient.election import LeaderElector
 from kclient.errors import (
     AlreadyExists,
@@ -68,7 +69,7 @@ __all__ = [
     'STATEFULSETS', 'AlreadyExists', 'ApiError', 'BadRequest', 'Client', 'ClientConfig', 'ClientError', 'ConfigError',
     'Conflict', 'Deposed', 'Env', 'EventRecorder', 'Expired', 'Forbidden', 'Informer', 'InformerSet', 'Invalid',
     'LeaderElector', 'MethodNotAllowed', 'NotFound', 'Obj', 'ObjectList', 'Resource', 'ServerFailed', 'Timeout',
-    'TooManyRequests', 'Unauthorized', 'Unavailable', 'WatchEvent', 'WorkQueue', 'annotations_of', 'condition_is',
-    'deleting', 'get_path', 'in_cluster', 'key_of', 'labels_of', 'load_kubeconfig', 'name_of', 'namespace_of',
-    'owner_ref', 'retry_on_conflict', 'split_key',
+    'TooManyRequests', 'Unauthorized', 'Unavailable', 'WatchEvent', 'WorkQueue', 'annotations_of', 'caught_up',
+    'condition_is', 'deleting', 'get_path', 'in_cluster', 'key_of', 'labels_of', 'load_kubeconfig', 'name_of',
+    'namespace_of', 'owner_ref', 'retry_on_conflict', 'split_key',
 ]  # fmt: skip

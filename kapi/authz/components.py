@@ -9,8 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from kapi.authn.user import MASTERS, User
 from kapi.authz.masters import ALLOW
 from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kcore.contracts import catchup, ingress, simulation
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 
 READ = frozenset({'get', 'list', 'watch'})
 WRITE = frozenset({'create', 'update', 'patch', 'delete'})
@@ -50,6 +53,13 @@ GROUPS: Mapping[str, tuple[Allow, ...]] = {
         _allow(frozenset({'create'}), 'authentication.k8s.io', 'selfsubjectreviews'),
     ),
 }  # fmt: skip
+ROLES: Mapping[str, tuple[str, ...]] = {
+    'system:kube-controller-manager': (catchup.CONTROLLERS, catchup.MANAGER, catchup.SCHEDULER),
+    'system:kube-scheduler': (catchup.SCHEDULER,),
+    ingress.USER: (catchup.INGRESS,),
+    simulation.USER: (catchup.SIMULATOR,),
+}
+"""The components whose progress each user may report."""
 PUBLIC_PATHS = ('/version', '/healthz', '/livez', '/readyz')
 """Open to all clients, also without credentials."""
 DISCOVERY_PATHS = ('/api', '/apis', '/openapi')
@@ -64,6 +74,17 @@ def _below(path: str, roots: tuple[str, ...]) -> bool:
     return any(path == root or path.startswith(root + '/') for root in roots)
 
 
+def _is_node(user: User) -> bool:
+    return NODES_GROUP in user.groups and user.name.startswith(NODE_USER)
+
+
+def may_speak_for(user: User, component: str) -> bool:
+    """Whether a user may report the progress of a component. A node may do so only for itself."""
+    if _is_node(user):
+        return component == catchup.component(catchup.NODE, user.name.removeprefix(NODE_USER))
+    return MASTERS in user.groups or component.partition('/')[0] in ROLES.get(user.name, ())
+
+
 class Components:
     """Authorizes the cluster's components by the allow-list."""
 
@@ -71,6 +92,8 @@ class Components:
 
     async def decide(self, a: Attributes) -> Decision:
         if a.path:
+            if a.path == catchup.ANSWER_PATH and (a.user.name in ROLES or _is_node(a.user)):
+                return ALLOW
             return ALLOW if a.user.name == 'system:kube-controller-manager' else NO_OPINION
         return _decision(USERS.get(a.user.name, ()), a)
 

@@ -9,12 +9,13 @@ from kapi.registry.kind import Kind
 from kapi.server import helm
 from kapi.server.context import Context, Handler
 from kapi.server.discovery import unknown_path
-from kapi.server.handlers import history, release
+from kapi.server.handlers import catchup, history, release
 from kapi.server.handlers.aggregated import proxy
 from kapi.server.negotiation import PROTOBUF
 from kapi.server.nonresource import nonresource
 from kapi.server.respond import narrow_form
 from kapi.server.routes import COMPUTED, VERBS, subresource_of
+from kcore.contracts.catchup import PATH as CATCH_UP_PATH
 from kcore.features.choice import PATH as RELEASE_PATH
 from kcore.logql.model import API as LOKI_API
 from kcore.meta.names import path_segment
@@ -44,6 +45,9 @@ async def dispatch(ctx: Context) -> None:
         ctx.reply = await loki(ctx)
         return
     if not info.is_resource:
+        if info.path.startswith(CATCH_UP_PATH):
+            ctx.reply = await catchup.route(ctx)
+            return
         ctx.reply = await (release.route if info.path.startswith(RELEASE_PATH) else nonresource)(ctx)
         return
     kind = server.catalog.find(info.group, info.version, info.plural)

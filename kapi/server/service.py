@@ -23,6 +23,7 @@ from kapi.authz.rbac import Rbac
 from kapi.authz.union import Union as Authorizers
 from kapi.authz.webhook import WebhookAuthorizer
 from kapi.backends import Transport
+from kapi.catchup.relay import Relay
 from kapi.config import ApiConfig
 from kapi.crd.registrar import Registrar
 from kapi.errors import BadRequest
@@ -129,8 +130,8 @@ class ApiServer(Services):
         self.fairness = Fairness(self.cache, reads_max + writes_max or inflight.UNLIMITED_SEATS, env.clock.monotonic)
         rotation = Rotation((config.audit_log_maxsize or 100) * 2**20, config.audit_log_maxbackup)
         self.audit_log = audit_log(config.audit_policy_file, config.audit_log_path, env, rotation, gates)
-        self.streams = 0
         self.faults = Faults(env.rng)
+        self.relay = Relay(self.cache, env, config.advertise or config.listen)
         self.figures = Figures(self.kubelets.summary, env.clock)
         self.trends = Trends(self.figures, self.cache, env.clock)
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
@@ -194,6 +195,7 @@ class ApiServer(Services):
             'definitions': Definitions(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
             'trust': partial(trust.keep, self.own, self.config, self.env.disk),
+            'catch-up questions': self.relay.run,
             'defaults': self.defaults.run,
             'add-ons': self._addons.run,
             'address repair': AddressRepair(self.own, self.addresses).run,

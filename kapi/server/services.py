@@ -14,6 +14,7 @@ from kapi.authn.union import Union as Authenticators
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Union as Authorizers
 from kapi.backends import Transport
+from kapi.catchup.relay import Relay
 from kapi.config import ApiConfig
 from kapi.crd.registrar import Registrar
 from kapi.faults.engine import Faults
@@ -85,11 +86,12 @@ class Services:
     deadlines: Deadlines
     fairness: Fairness
     in_flight: InFlight
-    streams: int
+    streams: int = 0
     """Upgraded connections that are being relayed."""
 
     # tests of clients
     faults: Faults
+    relay: Relay
     on_request: Callable[[Request], None] | None = None
     """Called for each authenticated request, before authorization."""
 

@@ -15,9 +15,11 @@ from typing import Literal, NoReturn
 import structlog
 
 from kclient.api import Client
+from kclient.catchup import answer_questions
 from kclient.errors import ApiError, Conflict, Forbidden, NotFound, ServerFailed, Timeout, TooManyRequests, Unavailable
 from kclient.events import EventRecorder, Pace
 from kclient.informer import Informer, strip_managed_fields
+from kclient.progress import Wakeup
 from kcontrol.figures import (
     ALGORITHM_S,
     POD_SCHEDULING_S,
@@ -45,6 +47,7 @@ from kcontrol.scheduler.reporter import Reporter
 from kcontrol.scheduler.reserver import Refused, Reserver
 from kcontrol.volumes import SELECTED_NODE, reservation
 from kcore.backoff import Backoff
+from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES
 from kcore.meta.gvk import (
@@ -101,7 +104,7 @@ async def run_scheduler(
     client: Client, env: Env, *, policy: Policy = DEFAULT_POLICY, metrics: Metrics | None = None, host: str = 'kubeling'
 ) -> NoReturn:
     """Schedule the pods whose `spec.schedulerName` names a profile, until cancelled. Only one at a time should act."""
-    await Scheduler(client, env, policy, metrics, host).run()
+    await Scheduler(client.of_component(catchup.SCHEDULER), env, policy, metrics, host).run()
 
 
 class BindingsFirst(Pace):
@@ -124,7 +127,7 @@ class Scheduler:
         self.gates = client.release.gates
         """The cluster's gates. The scheduler restarts when they change."""
         self._metrics = metrics if metrics is not None else Metrics()
-        self._work = asyncio.Event()
+        self._work = Wakeup()
         self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set, self.gates)
         self._reserver = Reserver(client, env, self.core)
         self._pace = BindingsFirst()
@@ -136,10 +139,16 @@ class Scheduler:
         }
         self._reporter = Reporter(client, env, self.core, self._recorders, self._reserver)
         self._writes: asyncio.Queue[Decision] = asyncio.Queue(WRITES_WAITING_MAX)
+        self._unwritten = 0
+        """The number of decisions that are queued or being written."""
+        client.progress.track('decisions', self._work.has_work)
+        client.progress.track('pods in back-off', self.core.queue.has_woken)
+        client.progress.track('writes', lambda: self._unwritten > 0)
 
     async def run(self) -> NoReturn:
         self._metrics.watch_scheduler(self._waiting)
         async with asyncio.TaskGroup() as group:
+            start_restarting(group, 'scheduler progress', partial(answer_questions, self._client), self._env)
             for name, recorder in self._recorders.items():
                 start_restarting(group, f'{name} events', recorder.run, self._env)
             # Nodes, namespaces and placed pods must be known before the first decision.
@@ -166,8 +175,9 @@ class Scheduler:
         for resource, kind in _DEVICE_KINDS.items():
             informers[resource] = Informer(self._client, resource, transform=strip_managed_fields)
             informers[resource].on_change(partial(self.core.devices_changed, kind))
-        await self._follow(group, [one for resource, one in informers.items() if await self._has(resource)])
-        await self._reserver.void_earlier_writes()
+        with self._client.progress.working('devices'):
+            await self._follow(group, [one for resource, one in informers.items() if await self._has(resource)])
+            await self._reserver.void_earlier_writes()
         self.core.devices_loaded()
 
     def _waiting(self) -> dict[str, int]:
@@ -235,6 +245,7 @@ class Scheduler:
                 await self._idle()
             else:
                 self._count(decision, now() - began)
+                self._unwritten += 1
                 await self._writes.put(decision)
 
     def _count(self, decision: Decision, seconds: float) -> None:
@@ -264,6 +275,7 @@ class Scheduler:
             decision = await self._writes.get()
             match decision:
                 case Bind(pod=pod, uses=uses) if uses:  # this can take minutes, so it occupies no writer
+                    self._unwritten += 1
                     start(group, 'scheduler claims', self._bind_with_devices(pod, uses))
                 case Bind(pod=pod):
                     await self._bind(pod)
@@ -271,6 +283,7 @@ class Scheduler:
                     await self._bind_volumes(decision)
                 case Failure():
                     await self._reporter.report(decision)
+            self._unwritten -= 1
 
     async def _bind_with_devices(self, pod: PodInfo, uses: Sequence[Use]) -> None:
         try:
@@ -281,11 +294,16 @@ class Scheduler:
                     self._recorders[pod.scheduler],
                 )
                 recorder.event(pod.obj, 'Normal', 'BindingConditionsPending', text, action='Scheduling')
-                await self._reserver.wait_until_bound(pod, claims, self._profiles[pod.scheduler].devices_s)
+                self._unwritten -= 1  # it is the driver's turn
+                try:
+                    await self._reserver.wait_until_bound(pod, claims, self._profiles[pod.scheduler].devices_s)
+                finally:
+                    self._unwritten += 1
         except Refused as e:
             self.core.devices_refused(pod, str(e))
         else:
             await self._bind(pod, claims)
+        self._unwritten -= 1
 
     async def _bind(self, pod: PodInfo, claims: Sequence[Obj] = ()) -> None:
         meta = {'namespace': pod.namespace, 'name': pod.name, 'uid': pod.uid}

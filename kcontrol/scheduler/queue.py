@@ -72,6 +72,11 @@ class SchedulingQueue:
             found[entry.place] += 1
         return found
 
+    def has_woken(self) -> bool:
+        """Whether a change may have helped an unschedulable pod, which still waits out its back-off."""
+        entries = (self._entries.get(uid) for _, _, uid in self._backoff)
+        return any(entry and entry.place is Place.BACKOFF and entry.hints for entry in entries)
+
     def put(self, pod: PodInfo) -> None:
         """Add a pod, or update a waiting one. A change of its spec or labels gets it another try."""
         entry = self._entries.get(pod.uid)

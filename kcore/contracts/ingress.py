@@ -12,6 +12,7 @@ from kcore.meta.times import format_time
 
 CONTROLLER = 'kubeling.dev/ingress'
 """The controller name in the IngressClasses and GatewayClasses that the built-in proxy serves."""
+USER = 'kubeling:ingress'
 GROUP = 'gateway.networking.k8s.io'
 INGRESSES = Resource('networking.k8s.io', 'v1', 'ingresses', 'Ingress')
 INGRESSCLASSES = Resource('networking.k8s.io', 'v1', 'ingressclasses', 'IngressClass', namespaced=False)

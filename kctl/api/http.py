@@ -136,6 +136,19 @@ class Http:
         finally:
             connection.close()
 
+    def wait_for(self, path: str, params: Mapping[str, Any], *, within_s: float) -> None:
+        """Get a path whose answer may take longer than ANSWER_S, and discard its body."""
+        connection = self._open()
+        try:
+            connection.sock.settimeout(within_s)
+            response = self._send(connection, 'GET', self._url(path, params), None, None)
+            if response.status >= 400:
+                raise refusal(response.status, response.read())
+        except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+            raise Unreachable(f'GET {path}: {_why(e)}') from None
+        finally:
+            connection.close()
+
     def lines(
         self, path: str, params: Mapping[str, Any] | None = None, *, accept: str = JSON, body: Any = None
     ) -> Iterator[bytes]:

@@ -8,6 +8,10 @@ from contextlib import asynccontextmanager, contextmanager
 from fnmatch import fnmatchcase
 from typing import Any, Unpack
 
+from kapi.catchup.messages import NAME as CATCH_UP_LEASE
+from kclient.api import REQUEST_DEADLINE_S
+from kclient.catchup import caught_up
+from kclient.errors import Timeout
 from kcore.meta.objects import Obj, deleting, name_of, namespace_of, uid_of
 from kcore.meta.selectors import parse_label_selector
 from kctl.testing.calls import Calls, Filter, match_of
@@ -23,7 +27,7 @@ Target = str | Callable[[], Any]
 LINES_SHOWN = 8
 DERIVED = (
     'events/*', 'serviceaccounts/*/default', 'configmaps/*/kube-root-ca.crt', 'endpoints/*', 'ipaddresses.*',
-    'apiservices.apiregistration.k8s.io/*',
+    'apiservices.apiregistration.k8s.io/*', f'leases.*/kube-system/{CATCH_UP_LEASE}',
 )  # fmt: skip
 """Objects that Kubernetes itself makes and removes without owner references."""
 
@@ -121,6 +125,24 @@ class Assertions(Objects):
         absence = self._names.absence(*wanted)
         named = [(wanted.resource, wanted.namespace, wanted.name)] if wanted.name else []
         return f'\n{absence}'.rstrip() + await diagnosis.of(named, self.clock)
+
+    @awaited
+    async def caught_up(self, *, within: Duration = '60s') -> None:
+        """Wait until the cluster's components have applied all writes so far, and the writes that follow from them.
+
+        That covers the controllers, the scheduler, and the nodes' Service proxies, DNS and NetworkPolicies. It does not
+        wait for pods, timers or your operator. Time passes even if the clock is frozen. A failure names what lags.
+        """
+        __tracebackhide__ = True
+        limit_s = seconds(within)
+        if not limit_s:
+            raise UsageError('caught_up() needs some time: `within` must be positive')
+        try:
+            with self.clock.unfrozen():
+                if not await self.clock.wait(caught_up(self._tester, timeout_s=limit_s), limit_s + REQUEST_DEADLINE_S):
+                    raise AssertionError(f'the API server did not answer within {limit_s:g}s')
+        except Timeout as e:
+            raise AssertionError(e.message) from None
 
     @awaited
     async def settles(

@@ -19,6 +19,7 @@ from kcontrol.manager import choose, scheduler_policy
 from kcontrol.runner import Runner
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
+from kcore.contracts import catchup
 from kcore.env.net import BACKLOG
 from kcore.sim.net import NEVER_S
 from kctl.testing.errors import as_usage
@@ -119,6 +120,9 @@ class Manager(Machine):
         with as_usage():
             self._chosen = choose(self.config, CONTROLLERS)
             self._policy = scheduler_policy(self.config, self.env)
+        wanted = {catchup.CONTROLLERS: bool(self._chosen), catchup.SCHEDULER: self.config.scheduler}
+        self.components = {name for name, runs in wanted.items() if runs}
+        """The components of this manager that `caught_up` waits for."""
 
     async def _serve(self) -> None:
         world, env = self._world, self.env
@@ -128,7 +132,7 @@ class Manager(Machine):
             asyncio.TaskGroup() as group,
         ):
             chosen = [one for one in self._chosen if all(r.optional or r in world.built_in for r in one.resources)]
-            runner = Runner(client, env, self.config, chosen)
+            runner = Runner(client.of_component(catchup.CONTROLLERS), env, self.config, chosen)
             tasks.start(group, 'controllers', runner.run())
             if self.config.scheduler:
                 scheduling = run_scheduler(scheduler, env, policy=self._policy, metrics=runner.metrics)

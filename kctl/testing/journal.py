@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import orjson
 
+from kapi.catchup.messages import KEY as CATCH_UP_LEASE
 from kapi.faults.rule import Request
 from kapi.history.records import NOTES
 from kapi.storage.base import Event
@@ -18,7 +19,7 @@ from kctl.testing.clock import Clock
 from kctl.testing.seen import Seen
 
 NODE_LEASES = '/registry/coordination.k8s.io/leases/kube-node-lease/'
-HEARTBEATS = (MASTER_LEASES, NOTES, NODE_LEASES)
+HEARTBEATS = (MASTER_LEASES, NOTES, NODE_LEASES, CATCH_UP_LEASE)
 CHATTER = frozenset({'events', 'leases.coordination.k8s.io'})
 """Resources whose writes are no sign that the cluster is changing."""
 OWN_USERS = ('system:kube-', NODE_USER, 'kubeling:')

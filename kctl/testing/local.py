@@ -16,6 +16,7 @@ from pathlib import Path
 
 from kcore.features.gates import DEFAULT
 from kctl.local.layout import LOOPBACK
+from kctl.testing.clock import Duration, seconds
 from kctl.testing.errors import CommandFailed
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
@@ -46,9 +47,17 @@ class LocalCluster:
 
     def kctl(self, *args: str, stdin: str | None = None) -> str:
         """What `kctl` prints. Raises CommandFailed."""
+        return self._run(args, stdin, WORD_S)
+
+    def caught_up(self, *, within: Duration = '60s') -> None:
+        """Wait until the cluster has applied all writes so far, as `kctl caught-up` does. Raises CommandFailed."""
+        limit_s = seconds(within)
+        self._run(('caught-up', f'--timeout={limit_s:f}s'), None, limit_s + WORD_S)
+
+    def _run(self, args: Sequence[str], stdin: str | None, limit_s: float) -> str:
         argv = [sys.executable, '-m', 'kctl', *args]
         done = subprocess.run(  # noqa: S603 — our own program
-            argv, env=self.environment, input=stdin, capture_output=True, text=True, check=False, timeout=WORD_S
+            argv, env=self.environment, input=stdin, capture_output=True, text=True, check=False, timeout=limit_s
         )
         if done.returncode:
             raise CommandFailed(f'kctl {" ".join(args)}: {done.stderr or done.stdout}')

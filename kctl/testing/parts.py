@@ -59,6 +59,7 @@ class Parts:
         cache = saved.cache if saved and saved.shape.kubernetes == shape.kubernetes else None  # an upgrade reads anew
         self.api = Api(world, self.stores['store-1'], cache)
         self.manager = Manager(world)
+        self.api.server.relay.unelected = self.manager.components
         self._saved_pods: set[str] = set()
         """The keys of the pods that were Ready in the cluster's file."""
         kind = ProcessNode if shape.pods == 'process' else SimulatedNode

@@ -101,6 +101,7 @@ class SyncCluster:
 
     eventually = _blocking(Access.eventually)
     never = _blocking(Access.never)
+    caught_up = _blocking(Access.caught_up)
     settles = _blocking(Access.settles)
     record = _same(Access.record)
     budget = _same(Access.budget)

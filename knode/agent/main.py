@@ -18,10 +18,12 @@ import structlog
 
 from kclient import kubeconfig
 from kclient.api import Client
+from kclient.catchup import answer_questions
 from kclient.events import EventRecorder, EventType, Pace
 from kclient.informer import Informer
 from kclient.metrics import RequestMetrics
 from kcore import gitignore
+from kcore.contracts import catchup
 from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
 from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.env import Env
@@ -169,6 +171,7 @@ class Agent:
         self, config: NodeConfig, env: Env, client: Client, metrics: KubeletMetrics, handover: Handover | None = None,
         *, platform: Platform | None = None,
     ) -> None:  # fmt: skip
+        self._client = client = client.of_component(catchup.component(catchup.NODE, config.name))
         self._config, self._env, self._handover = config, env, handover
         self._metrics, self._release = metrics, client.release
         self._events = events = EventRecorder(
@@ -323,6 +326,7 @@ class Agent:
             'watch pods': partial(self._under_true_gates, self._watch_pods),
             'watch mounted objects': self._objects.watches.run,
             'statuses': self._statuses.run,
+            'progress': partial(answer_questions, self._client),
             'events': self._events.run,
             'stats': self._collector.run,
             'eviction': self._eviction.run,

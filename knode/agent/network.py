@@ -130,6 +130,7 @@ class ServiceNetwork:
             pods=known_pods, events=self._events, registry=registry, side=side, machines=self._links,
             listeners=listeners,
         )  # fmt: skip
+        client.progress.track('Service proxy', self._proxier.has_work)
         keeper.informer.on_change(lambda old, new: self._proxier.look())
         if self._mesh is not None:
             self._mesh.on_servers = self._proxier.look
@@ -169,6 +170,7 @@ class ServiceNetwork:
             self._env.clock, self._networks, pool, workers, self._config.cluster_dns, policies=policies, slices=slices,
             pods=pods, saved=SavedEgress(self._env.disk, self._config.data_dir),
         )  # fmt: skip
+        client.progress.track('NetworkPolicies', enforcer.has_work)
         self._tasks |= {
             'watch network policies': policies.run,
             'network policies': enforcer.run,

@@ -42,13 +42,16 @@ class Nodes:
     def __init__(self, config: FleetConfig, client: Client, nodes: Informer) -> None:
         self._config, self._client, self._nodes, self._env = config, client, nodes, client.env
         self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=0.2, cap_s=10.0)
+        client.progress.track('nodes', self._queue.has_work)
         self._names = frozenset(config.names())
         self._unregistered = set(self._names)
         self._leases: dict[str, _Lease] = {}
 
     async def run(self, registered: Callable[[], None]) -> None:
         own = f'{SIMULATOR}={self._config.number}'
-        for lease in (await self._client.list(LEASES, LEASE_NAMESPACE, label_selector=own)).items:
+        with self._client.progress.working('start'):
+            leases = await self._client.list(LEASES, LEASE_NAMESPACE, label_selector=own)
+        for lease in leases.items:
             self._remember(lease)
         for name in self._config.names():
             self._queue.add(name)

@@ -10,9 +10,11 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from kclient.api import Client
+from kclient.catchup import answer_questions
 from kclient.following import following
 from kclient.informer import Informer, InformerSet, strip_managed_fields
 from kclient.kubeconfig import load
+from kcore.contracts import catchup
 from kcore.contracts.simulation import SIMULATOR
 from kcore.env import Env
 from kcore.meta.devices import RESOURCESLICES
@@ -35,6 +37,7 @@ async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
 
 async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
     """Run until cancelled. `ready` means that every node is registered, with its status and lease."""
+    client = client.of_component(catchup.component(catchup.SIMULATOR, config.number))
     informers, own = InformerSet(client, transform=strip_managed_fields), f'{SIMULATOR}={config.number}'
     nodes, pods = informers.get(NODES, label_selector=own), informers.get(PODS, field_selector=own)
     statuses = Statuses(client, client.env)
@@ -45,6 +48,7 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
         if publisher := await _publisher(config, client, nodes):
             start_essential(group, 'device slices', publisher.run())
         with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates)):
+            start_essential(group, 'progress', answer_questions(client))
             await Nodes(config, client, nodes).run(ready)
 
 

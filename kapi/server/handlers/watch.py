@@ -15,6 +15,7 @@ from functools import partial
 
 from aiohttp import web
 
+from kapi.catchup.relay import Question
 from kapi.errors import Expired, InternalError, to_status
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind
@@ -25,6 +26,7 @@ from kapi.schemas.builtin import empty_metadata
 from kapi.server import audit, helm, websockets
 from kapi.server.context import Context
 from kapi.server.gzipstream import GzipStream
+from kapi.server.handlers import catchup
 from kapi.server.handlers.get import namespace_of
 from kapi.server.handlers.kubectl import read_options
 from kapi.server.http2 import outlet_of, when_left
@@ -37,6 +39,7 @@ from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry
 from kapi.storage.watchers import Deliveries, Delivery, Matches, Overflow, Watcher, replay
 from kcore import routine
+from kcore.contracts.catchup import QUESTION
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.objects import Obj
 
@@ -165,6 +168,7 @@ class _Stream:
         self.bookmark_at = self.loop.time() + BOOKMARK_INTERVAL_S * rng.uniform(0.9, 1.1)
         self.due = min(self.end, self.bookmark_at)
         self._timer: routine.Timer | None = None
+        self._question: Question | None = None
         self._labels = kind.resource.group, kind.resource.version, kind.resource.kind
         self._webhook = None if kind.conversion is None or kind.conversion.simple else kind.conversion
 
@@ -184,13 +188,35 @@ class _Stream:
             initial.clear()  # else the watch would keep these versions in memory
             if type(self.response) is web.StreamResponse and not self._webhook and (outlet := outlet_of(self.ctx.raw)):
                 self.watcher.push = partial(self._push, outlet)
-            with self.ctx.server.faults.watching(self.watcher, self.ctx.request):
+            with (
+                self.ctx.server.faults.watching(self.watcher, self.ctx.request),
+                self.ctx.server.relay.serving(self, catchup.component_of(self.ctx)),
+            ):
                 await self._follow()
         finally:
             self.watcher.push = None
             ending.cancel()
             if self._timer is not None:
                 self._timer.cancel()
+
+    def is_connected(self) -> bool:
+        return catchup.is_connected(self.ctx)
+
+    def ask(self, question: Question) -> None:
+        """Send a question to the client, after all events up to its revision."""
+        self._question = question
+        self.watcher.wake()
+
+    async def _write_question(self) -> None:
+        """Write the open question as a bookmark, unless earlier events are still buffered."""
+        while self._question is not None and self._sent_revision() >= self._question.revision:
+            annotations = {QUESTION: f'{self._question.serial}/{self._question.revision}'}
+            self._question = None
+            await self.response.write(self._bookmark(self._sent_revision(), annotations))
+
+    def _sent_revision(self) -> int:
+        """The revision up to which all events have been sent. With an empty buffer, it is that of the cache."""
+        return self.watcher.progress if self.watcher.pending else self.ctx.server.cache.revision
 
     @contextlib.contextmanager
     def _seated(self) -> Iterator[None]:
@@ -240,6 +266,8 @@ class _Stream:
                 self._note_sent(taken)
             elif transport is None or transport.is_closing():
                 return  # the client left
+            if self._question is not None:
+                await self._write_question()
             # Also after events: the timer may have fired while they were written.
             if time() >= self.due and await self._is_over():
                 return
@@ -268,9 +296,7 @@ class _Stream:
         now = self.loop.time()
         ending = now >= self.end
         if self.options.bookmarks and (ending or now >= self.bookmark_at):
-            # With an empty buffer, everything up to the cache's revision has been sent.
-            rv = self.watcher.progress if self.watcher.pending else self.ctx.server.cache.revision
-            await self.response.write(self._bookmark(rv, None))
+            await self.response.write(self._bookmark(self._sent_revision(), None))
         if now >= self.bookmark_at:
             self.bookmark_at = now + BOOKMARK_INTERVAL_S
         if not ending:

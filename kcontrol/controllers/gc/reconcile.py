@@ -13,6 +13,7 @@ import structlog
 
 from kclient.discovery import Discovery, discover
 from kclient.errors import ClientError, Conflict, Invalid, NotFound
+from kclient.progress import Wakeup
 from kclient.queue import WorkQueue
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.gc import graph as g
@@ -50,7 +51,8 @@ class Collector:
         self._found = Discovery((), {})
         self._watched: set[Resource] = set()
         self._absent: set[tuple[str, str]] = set()
-        self._look_again = asyncio.Event()
+        self._look_again = Wakeup()
+        c.client.progress.track('gc discovery', self._look_again.has_work)
 
     async def run(self) -> NoReturn:
         async with asyncio.TaskGroup() as group:

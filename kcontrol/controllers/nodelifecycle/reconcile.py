@@ -14,6 +14,7 @@ from typing import NoReturn
 import structlog
 
 from kclient.errors import ApiError, Conflict, NotFound
+from kclient.progress import Wakeup
 from kcontrol.controller import PACED_FROM, Ctx, loop
 from kcontrol.controllers.nodelifecycle.plan import (
     Heart,
@@ -75,7 +76,9 @@ class Monitor:
 
 @loop('nodelifecycle', needs=NEEDS)
 async def run(c: Ctx) -> NoReturn:
-    nodes, changed = c.informer(NODES), asyncio.Event()
+    nodes = c.informer(NODES)
+    changed = Wakeup()
+    c.client.progress.track('node monitor', changed.has_work)
     for resource in NEEDS:
         await c.informer(resource).synced()
     nodes.on_change(lambda _old, _new: changed.set())

@@ -13,6 +13,7 @@ import structlog
 from kclient.api import Client
 from kclient.events import EventRecorder
 from kclient.informer import Informer, InformerSet, strip_managed_fields
+from kclient.progress import Wakeup
 from kcore.contracts.clusterdns import CONFIGMAPS as SETTINGS
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.simulation import REAL_NODES
@@ -53,7 +54,8 @@ class Settings:
         self._maps = [
             informers.get(CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={name}') for name in SETTINGS
         ]
-        self._changed = asyncio.Event()
+        self._changed = Wakeup()
+        client.progress.track('DNS settings', self._changed.has_work)
         self._nodes.on_change(self._on_node)
         for informer in self._maps:
             informer.on_change(lambda old, new: self._changed.set())

@@ -8,6 +8,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NoReturn
 
 from kclient.informer import Informer, by_namespace
+from kclient.progress import Wakeup
 from kcore.contracts import peers
 from kcore.env import Clock
 from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
@@ -43,7 +44,7 @@ class Enforcer:
         self._known = asyncio.Event()
         self._active = True
         """Whether the kernel may have rules of this node."""
-        self._wake = asyncio.Event()
+        self._wake = Wakeup()
         self._admitting: set[asyncio.Event] = set()
         """Events that new pods wait for. Each is set by the first complete update that began after it was added."""
         self._trouble = 'the node has not read them from the API server yet'
@@ -58,6 +59,10 @@ class Enforcer:
         """Wait until `allows` is right for the pods that a previous agent left running, and for `pool.assigned`."""
         await self._known.wait()
         return await self._pool.assigned(other_than)
+
+    def has_work(self) -> bool:
+        """Whether the node has pods with their own networks, and a known change is not in force for them."""
+        return bool(self._networks.pods) and self._wake.has_work()
 
     def allows(self, server: Frontend, client: str, backend: Backend) -> bool:
         """Whether a pod that has addressed `server` may be relayed to this backend."""

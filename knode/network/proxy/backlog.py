@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Generic, TypeVar
 
+from kclient.progress import Wakeup
 from kcore.env import Clock
 
 T = TypeVar('T')
@@ -20,7 +21,7 @@ class Backlog(Generic[T]):
 
     def __init__(self) -> None:
         self._queues: OrderedDict[str, OrderedDict[T, None]] = OrderedDict()
-        self._filled = asyncio.Event()
+        self._filled = Wakeup()
 
     def __bool__(self) -> bool:
         return bool(self._queues)
@@ -41,6 +42,10 @@ class Backlog(Generic[T]):
         elif not self._queues:
             self._filled.clear()
         return item
+
+    def has_work(self) -> bool:
+        """Whether items remain, or the consumer is not back in `wait`."""
+        return self._filled.has_work()
 
     async def wait(self) -> None:
         """Wait until the backlog is not empty."""

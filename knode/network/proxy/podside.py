@@ -66,6 +66,10 @@ class PodSide:
             return (port,)
         return published(self._publish, port.protocol, port.port) if self.networks.is_node(port.ip) else ()
 
+    def has_work(self) -> bool:
+        """Whether the node has pods with their own networks, and their kernel rules are not current."""
+        return bool(self.networks.pods) and self._changed.has_work()
+
     async def serving(self) -> None:
         """Return when the traffic of this node's pods comes to this agent."""
         if self.networks.pods:

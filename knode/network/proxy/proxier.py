@@ -18,6 +18,7 @@ from prometheus_client import CollectorRegistry
 
 from kclient.events import EventRecorder, EventType
 from kclient.informer import Informer
+from kclient.progress import Wakeup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of
@@ -89,7 +90,7 @@ class Proxier:
         self._facts, self._prefix, self._events = facts, prefix, events
         self._metrics, self._registry = ProxyMetrics(registry), registry
         self._dirty, self._slicer = Backlog[str](), Slicer(env.clock)
-        self._wake = asyncio.Event()
+        self._wake = Wakeup()
         self._told = Counter[str]()
         self._warned: dict[str, tuple[str, ...]] = {}
         self._planned_for: Facts | None = None
@@ -119,6 +120,10 @@ class Proxier:
         for key in keys:
             self._dirty.put(namespace_in(key), key)
             self._wake.set()
+
+    def has_work(self) -> bool:
+        """Whether a known change has not reached the sockets or the kernel's rules yet."""
+        return self._wake.has_work() or (self._side is not None and self._side.has_work())
 
     def look(self) -> None:
         """Wake the proxy, because the node's `Facts` may have changed."""

@@ -12,6 +12,7 @@ import pytest
 from kapi import errors
 from kapi.server.handlers import proxy
 from kapi.server.kubelet import url_of
+from kclient.catchup import caught_up
 from kclient.errors import Forbidden, Unavailable
 from kclient.events import _Known
 from kcontrol.expectations import _Expected
@@ -94,6 +95,15 @@ def with_fleet(*, everything: bool = False):
         return lambda: run_virtually(main, addons=everything)
 
     return decorate
+
+
+@with_fleet()
+async def test_caught_up_waits_for_the_simulator(fleet):
+    fleet.plane.cluster.faults.add(watch='delay', delay='2s', resource='nodes', user=simulation.USER)
+    await fleet.annotate(NODES, 'simulated-1', 'state', 'NotReady')
+    assert (await fleet.condition(1))['status'] == 'True'
+    await caught_up(fleet.api)
+    assert (await fleet.condition(0))['status'] == 'False'
 
 
 @with_fleet()

@@ -1,0 +1,1 @@
+"""Waiting until the components have applied all writes. `kcore.contracts.catchup` describes the protocol."""

@@ -1,0 +1,136 @@
+"""The messages between API servers, and the Lease that carries them.
+
+The servers share nothing but the store, and a component's watches and answers can reach any of them. So each message is
+one version of an ordinary Lease. Only its changes are read, never its stored state, and it expires soon.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated
+
+import structlog
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+
+from kapi.storage import codec
+from kapi.storage.base import KeyExists, KeyMissing, Versioned
+from kapi.storage.cache import Cache
+from kapi.storage.watchers import Watcher
+from kcore.contracts.catchup import LAGS_MAX, QUESTION
+from kcore.env import Env
+from kcore.meta.objects import Obj, annotations_of
+from kcore.meta.times import format_time
+
+log = structlog.get_logger('kapi.catchup')
+
+LEASES = '/registry/coordination.k8s.io/leases/'
+NAME = 'kubeling-catch-up'
+KEY = f'{LEASES}kube-system/{NAME}'
+TTL_S = 60
+
+Name = Annotated[str, Field(max_length=400)]
+
+
+class _Model(BaseModel):
+    model_config = ConfigDict(frozen=True, defer_build=True)
+
+
+class Answer(_Model):
+    """What a component lacks to have applied a revision."""
+
+    revision: int
+    lags: Annotated[list[Name], Field(max_length=LAGS_MAX)]
+    dependencies: Annotated[list[Name], Field(max_length=64)]
+
+
+class Roster(_Model):
+    """The components that watch through one API server process. Several processes can share an address."""
+
+    revision: int
+    process: str
+    address: str
+    components: list[str]
+
+
+class Message(_Model):
+    """A question about a revision, a server's roster, or answers by the components' names."""
+
+    question: int = 0
+    roster: Roster | None = None
+    answers: dict[str, Answer] = {}
+
+
+class Channel:
+    """Sends messages to all API servers, including this one."""
+
+    def __init__(self, cache: Cache, env: Env) -> None:
+        self._cache = cache
+        self._env = env
+        self._writing = asyncio.Lock()
+        self._unsent: dict[str, Answer] = {}
+
+    @contextmanager
+    def subscription(self) -> Iterator[Watcher]:
+        """A watcher for `receive`, which gets the messages from now on."""
+        watcher = self._cache.subscribe(LEASES, KEY, self._cache.revision, None)
+        try:
+            yield watcher
+        finally:
+            self._cache.unsubscribe(LEASES, KEY, watcher)
+
+    async def send(self, message: Message) -> None:
+        """Send a message. Raises StorageError."""
+        async with self._writing:
+            await self._write(message)
+
+    async def send_answer(self, component: str, answer: Answer) -> None:
+        """Send an answer, in one message with the others that wait for their turn. Raises StorageError."""
+        self._unsent[component] = answer
+        async with self._writing:
+            if self._unsent:
+                message = Message(answers=self._unsent)
+                self._unsent = {}
+                await self._write(message)
+
+    async def _write(self, message: Message) -> None:
+        text = message.model_dump_json(exclude_defaults=True)
+
+        async def change(stored: Versioned) -> bytes:
+            lease = codec.decode(stored.value, stored.rv)
+            # The revision makes a repeated message differ from the stored one, which would not be written again.
+            lease['metadata']['annotations'] = {QUESTION: text, f'{QUESTION}-after': str(stored.rv)}
+            return codec.encode(lease)
+
+        try:
+            await self._cache.update(KEY, change, ttl_s=TTL_S)
+        except KeyMissing:
+            try:
+                await self._cache.create(KEY, codec.encode(self._new_lease(text)), ttl_s=TTL_S)
+            except KeyExists:
+                await self._cache.update(KEY, change, ttl_s=TTL_S)
+
+    def _new_lease(self, text: str) -> Obj:
+        metadata = {
+            'name': NAME,
+            'namespace': 'kube-system',
+            'uid': self._env.new_uid(),
+            'creationTimestamp': format_time(self._env.clock.wall()),
+            'annotations': {QUESTION: text},
+        }
+        return {'kind': 'Lease', 'apiVersion': 'coordination.k8s.io/v1', 'metadata': metadata, 'spec': {}}
+
+
+async def receive(watcher: Watcher) -> dict[int, Message]:
+    """Wait for messages, and return them by the revisions of their writes. Raises Overflow."""
+    messages = {}
+    for delivery in await watcher.take():
+        if delivery.type == 'DELETED':
+            continue
+        text = annotations_of(delivery.entry.obj).get(QUESTION, '')
+        try:
+            messages[delivery.event.rv] = Message.model_validate_json(text)
+        except ValidationError:
+            log.warning('a change of the lease is no message', object=NAME)
+    return messages

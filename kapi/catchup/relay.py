@@ -1,0 +1,95 @@
+"""Passes each question on to the components that watch through this API server."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cached_property
+from typing import NamedTuple, NoReturn, Protocol
+
+import structlog
+
+from kapi.catchup.messages import Channel, Message, Roster, receive
+from kapi.storage.base import StorageError
+from kapi.storage.cache import Cache
+from kcore.contracts.catchup import NODE
+from kcore.env import Env
+
+log = structlog.get_logger('kapi.catchup')
+
+OPEN_S = 60.0
+"""Answers are accepted for this long after a question."""
+
+
+class Question(NamedTuple):
+    """One asking about a revision. `serial` tells it from its repetitions."""
+
+    serial: int
+    revision: int
+
+
+class Stream(Protocol):
+    """The watch of a component."""
+
+    def is_connected(self) -> bool: ...
+
+    def ask(self, question: Question) -> None: ...
+
+
+class Relay:
+    """One API server's share of all waits, wherever their clients are connected."""
+
+    def __init__(self, cache: Cache, env: Env, address: str) -> None:
+        self.channel = Channel(cache, env)
+        self.address = address
+        """The name of this server in the list of API servers."""
+        self.unelected: set[str] = set()
+        """Components that must answer although they hold no Lease, as in a test cluster."""
+        self._env = env
+        self._streams: dict[Stream, str] = {}
+        self._revision = 0
+        """The highest revision that was asked about. An answer about it also serves the waits for lower ones."""
+        self._open_until = float('-inf')
+
+    @property
+    def takes_answers(self) -> bool:
+        """Whether a question was asked recently."""
+        return self._env.clock.monotonic() < self._open_until
+
+    @contextmanager
+    def serving(self, stream: Stream, component: str) -> Iterator[None]:
+        """Pass questions to a watch during the block, if it belongs to a component."""
+        if component:
+            self._streams[stream] = component
+        try:
+            yield
+        finally:
+            self._streams.pop(stream, None)
+
+    async def run(self) -> NoReturn:
+        """Follow the questions of all API servers."""
+        with self.channel.subscription() as watcher:
+            while True:
+                messages = await receive(watcher)
+                asked = {rv: message.question for rv, message in messages.items() if 0 < message.question < rv}
+                if asked:
+                    self._revision = max(self._revision, *asked.values())
+                    await self._pass_on(Question(max(asked), self._revision))
+
+    async def _pass_on(self, question: Question) -> None:
+        """Send the roster and then the question, so that no answer overtakes the roster."""
+        self._open_until = self._env.clock.monotonic() + OPEN_S
+        connected = {name for stream, name in self._streams.items() if stream.is_connected()}
+        names = sorted(name for name in connected if not name.startswith(f'{NODE}/'))  # their Nodes list those
+        roster = Roster(revision=question.revision, process=self._process, address=self.address, components=names)
+        try:
+            await self.channel.send(Message(roster=roster))
+        except StorageError as e:
+            log.warning('a question was not passed on', err=str(e))
+            return
+        for stream in self._streams:
+            stream.ask(question)
+
+    @cached_property
+    def _process(self) -> str:
+        return self._env.new_uid()

@@ -1,0 +1,36 @@
+"""The protocol by which a client waits until the cluster's components have applied all writes.
+
+1. A client gets PATH. That API server asks all API servers about the store's current revision.
+2. Each puts the question into a bookmark on every watch with HEADER, behind the events up to that revision.
+3. A component posts to ANSWER_PATH when all its watches are that far and it has no work left, or else what it lacks.
+4. The client's request ends when no component lacks anything and no object has changed since the revision.
+   Otherwise the question is repeated, so a lost message does no harm.
+"""
+
+from __future__ import annotations
+
+PATH = '/kubeling/caught-up'
+ANSWER_PATH = f'{PATH}/answer'
+HEADER = 'Kubeling-Component'
+"""The name of the component that opens a watch or answers: one of the roles below, then its instance if it has one."""
+QUESTION = 'kubeling.dev/catch-up'
+"""The annotation of a bookmark that is a question. Its value is `SERIAL/REVISION`."""
+
+CONTROLLERS = 'controllers'
+SCHEDULER = 'scheduler'
+MANAGER = 'manager'
+INGRESS = 'ingress'
+NODE = 'node'
+SIMULATOR = 'simulator'
+
+TIMEOUT_S = 60.0
+"""How long a client waits by default."""
+REPEAT_S = 0.5
+"""The interval at which a question is repeated."""
+LAGS_MAX = 8
+"""The most lagging parts that one answer names."""
+
+
+def component(role: str, instance: str | int) -> str:
+    """The name of one of several components with the same role."""
+    return f'{role}/{instance}'

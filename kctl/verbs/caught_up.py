@@ -1,0 +1,32 @@
+"""`kctl caught-up`: wait until the cluster's components have applied all writes."""
+
+from __future__ import annotations
+
+import click
+
+from kcore.contracts import catchup
+from kctl.api.http import ANSWER_S
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused
+from kctl.verbs.lib.session import Session, Verb, say, with_session
+
+
+@click.command('caught-up', cls=Verb)
+@with_session
+@click.option('--timeout', default=f'{catchup.TIMEOUT_S:g}s', help='Fail after this time, and name what lags.')
+def command(session: Session, timeout: str) -> None:
+    """Wait until the cluster has applied all writes so far.
+
+    That covers the controllers, the scheduler, Service proxies, DNS, NetworkPolicies and the ingress. It does not wait
+    for pods: use `rollout status` or `wait` first.
+    """
+    timeout_s = seconds(timeout)
+    if timeout_s <= 0:
+        raise CliError(f'--timeout must be positive, not {timeout}')
+    try:
+        session.http.wait_for(catchup.PATH, {'timeout': f'{timeout_s:f}s'}, within_s=timeout_s + ANSWER_S)
+    except Refused as e:
+        if e.code == 404:
+            raise CliError('this server cannot tell: it is not Kubeling, or an older release') from None
+        raise
+    say('the cluster has caught up')
