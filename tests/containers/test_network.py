@@ -17,6 +17,8 @@ from pathlib import Path
 
 import pytest
 
+from kapi.faults.resource import FAULTRULES
+from kclient.catchup import caught_up
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.private import CLUSTER_CIDR, machine_address
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, NODES, PODS, SERVICES
@@ -160,13 +162,14 @@ class Model:
         return await self.spaces[name[0]].make(SERVICES, service, spec=spec)
 
     async def apply(self, **policies):
-        """Replace all NetworkPolicies by these."""
+        """Replace all NetworkPolicies by these, and wait until they are in force."""
         for meta in self.policies:
             await self.client.delete(NETWORKPOLICIES, meta['name'], meta['namespace'])
         self.policies = [
             (await self.spaces[space].make(NETWORKPOLICIES, f'p{n}', spec=spec))['metadata']
             for space, specs in policies.items() for n, spec in enumerate(specs)
         ]  # fmt: skip
+        await caught_up(self.client)
 
     async def ask(self, source, probes, attempt):
         reader, writer = await asyncio.open_unix_connection(f'{self.sockets}/{source}')
@@ -249,11 +252,22 @@ async def test_network_policies_allow_exactly_what_their_truth_tables_say(model,
     await model.expect('next agent', labelled)
     await model.apply()
     await model.expect('no policies', lambda s, d, p: True)
+    assert (await model.client.list(ENDPOINTSLICES, label_selector='kubeling.dev/policy-peers')).items == []
 
-    async def published(_):
-        return (await model.client.list(ENDPOINTSLICES, label_selector='kubeling.dev/policy-peers')).items
 
-    await settled(published)
+async def test_a_policy_that_reaches_the_nodes_late_holds_once_they_have_caught_up(model):
+    await asyncio.gather(model.start('xa'), model.start('ya'))
+    target = model.ip['xa'], 80, 'TCP'
+    await model.sees('ya', {target: model.ip['ya']})
+    x = model.spaces['x']
+    spec = {'match': {'resources': ['networkpolicies'], 'namespace': x.namespace}, 'watch': 'delay', 'delay': '1s'}
+    await model.client.create(FAULTRULES, {'metadata': {'name': x.namespace}, 'spec': spec})
+    try:
+        x.kubectl('wait', '--for=condition=Ready', f'faultrule/{x.namespace}')
+        await model.apply(x=[DENY_ALL])
+        assert await model.ask('ya', [(target, False)], 1) == ['']
+    finally:
+        await model.client.delete(FAULTRULES, x.namespace)
 
 
 async def test_a_policy_holds_from_the_first_packet_and_reports_pods_where_it_is_not_enforced(model):
@@ -285,7 +299,7 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
         'xa', 'lb', type='LoadBalancer', externalTrafficPolicy='Local',
         loadBalancerSourceRanges=['127.0.0.1/32', '127.9.0.0/16', '127.64.0.0/11', CLUSTER_CIDR],
     )  # fmt: skip
-    await x.event('EnsuredLoadBalancer')
+    await caught_up(x.client)
     [entry] = entries_of(await x.client.get(SERVICES, 'lb', x.namespace))
     balancer, node = (entry['ip'], served_port(entry, 90)), (await x.ready('a'))['status']['hostIP']
     if 'ip_unprivileged_port_start' in machine.printed:

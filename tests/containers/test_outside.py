@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+from kclient.catchup import caught_up
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS, SERVICES
 from kctl.local import credentials, pki
@@ -46,7 +47,8 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
 
     for target in (f'{here}/pods/https:w', f'{here}/pods/https:host', f'nodes/https:{node}'):
         assert await proxied(target) == 'here'
-    await until(lambda: proxied(f'{here}/services/https:w'), lambda text: text == 'here', **PATIENTLY)
+    await caught_up(pods.client)
+    assert await proxied(f'{here}/services/https:w') == 'here'
     for way, where, expected in (
         ('service', {'namespace': pods.namespace, 'name': 'w'}, 'service.example.com" denied the request'),
         ('url', f'https://{address}', 'url.example.com" denied the request'),

@@ -9,6 +9,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
+from kclient.catchup import caught_up
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.ingress import INGRESSES
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, machine_address
@@ -89,6 +90,7 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
 
     node, other = status['hostIP'], await pods.client.get(NODES, 'node-2')
     await pods.event('EnsuredLoadBalancer')
+    await caught_up(pods.client)
     [entry] = entries_of(await pods.client.get(SERVICES, 'web', pods.namespace))
     for door in (
         (entry['ip'], served_port(entry, 81)), (machine_address(other), 30080), ('127.0.0.1', published[30080]),

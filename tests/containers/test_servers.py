@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+from kclient.catchup import caught_up
 from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICES, Resource
@@ -171,10 +172,9 @@ async def test_connections_between_pods_outlive_the_agents_also_through_a_servic
         await pods.idle(node, nodeName=node)
     pods.sh('p', 'echo incr n >> /in')
     await says(pods, 'p', ':4')
-    assert pods.sh('p', patiently('echo quit | nc db 80')) == '+OK'
-    assert pods.sh('db', patiently(f'echo quit | nc db.{pods.namespace} 80')) == '+OK', (
-        'a pod reaches itself by its Service'
-    )
+    await caught_up(pods.client)
+    assert pods.sh('p', 'echo quit | nc db 80') == '+OK'
+    assert pods.sh('db', f'echo quit | nc db.{pods.namespace} 80') == '+OK', 'a pod reaches itself by its Service'
 
 
 VALIDATING = Resource(

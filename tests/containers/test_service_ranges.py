@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from ipaddress import IPv4Network
 
 import pytest
 
+from kclient.catchup import caught_up
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICECIDRS, SERVICES
-from tests.conformance.pods import PATIENTLY
 from tests.containers.test_private import from_pod, serve
-from tests.support.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 NODES = ('node-1', 'node-2')
@@ -25,12 +23,11 @@ async def service_in(pods, name: str, cidr: str) -> str:
 
 
 async def clients_reach_their_own_node(pods) -> None:
-    """Clients dial by name, which their agent resolves only once it knows the Service."""
     await asyncio.gather(*(serve(pods, f'on-{node}', 8080, nodeName=node) for node in NODES))
     for node in NODES:
         await pods.client.patch(PODS, f'on-{node}', {'metadata': {'labels': {'app': 'web'}}}, pods.namespace)
-    slices = partial(pods.client.list, ENDPOINTSLICES, pods.namespace)
-    await until(slices, lambda found: {*map(_hinted, found)} == {len(NODES)}, **PATIENTLY)
+    await caught_up(pods.client)
+    assert {*map(_hinted, await pods.client.list(ENDPOINTSLICES, pods.namespace))} == {len(NODES)}
     answers = await asyncio.gather(*(from_pod(pods, f'from-{n}', *['outside:8080'] * 4, nodeName=n) for n in NODES))
     assert [{line.split()[0] for line in lines} for lines in answers] == [{f'on-{node}'} for node in NODES]
 

@@ -25,7 +25,9 @@ SITE = """
 apiVersion: v1
 kind: Pod
 metadata: {name: site, labels: {app: site}}
-spec: {containers: [{name: web, image: nginx}], terminationGracePeriodSeconds: 1}
+spec:
+  containers: [{name: web, image: nginx, readinessProbe: {tcpSocket: {port: 80}, periodSeconds: 1}}]
+  terminationGracePeriodSeconds: 1
 ---
 apiVersion: v1
 kind: Service
@@ -58,9 +60,11 @@ def test_an_ingress_answers_and_survives_the_death_of_proxy_agent_and_manager(ne
     cluster.up('--nodes', '1', '--stores', '1')
     assert not proxies(cluster)
     cluster.kctl('apply', '-f', '-', stdin=SITE)
-    [entry] = until(lambda: entries_of(cluster.get('ingress', 'front')))
+    cluster.kctl('wait', '--for=condition=Ready', 'pod/site', '--timeout=60s')
+    cluster.kctl('caught-up')
+    [entry] = entries_of(cluster.get('ingress', 'front'))
     port = served_port(entry, 80)
-    until(lambda: status() == 200)
+    assert status() == 200
     for host in (f'{entry["ip"]}:{port}', entry['ip'], 'kubeling-ingress.kube-system'):
         page = cluster.kctl('exec', 'site', '--', sys.executable, '-c', FETCH, f'http://{host}/').stdout
         assert '<h1>Welcome' in page

@@ -6,14 +6,12 @@ import asyncio
 import json
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 import psutil
 import pytest
 
 from tests.e2e.conftest import LocalCluster
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
 WITHIN_S = 60.0
@@ -61,14 +59,6 @@ async def ask(ip: str, port: int) -> str:
     return answer.rpartition(b'\r\n')[2].decode()
 
 
-async def answering(ip: str, port: int) -> set[str]:
-    """The pods that answer some requests; none if one of the requests fails."""
-    try:
-        return {await ask(ip, port) for _ in range(12)}
-    except OSError:
-        return set()
-
-
 class Load:
     """Clients that send one request after another until they are stopped."""
 
@@ -108,14 +98,12 @@ class Load:
 
 
 @pytest.fixture
-async def served(cluster: LocalCluster, namespace: str) -> dict[str, Any]:
+def served(cluster: LocalCluster, namespace: str) -> dict[str, Any]:
     """The Service, once all of its pods are behind it on every node. The agents learn of them after the rollout."""
     cluster.kubectl('-n', namespace, 'apply', '-f', '-', stdin=web())
     cluster.kubectl('-n', namespace, 'rollout', 'status', 'deployment/web', '--timeout=60s')
-    spec = cluster.get('service', 'web', '-n', namespace)['spec']
-    for address in node_addresses(cluster):
-        await until(partial(answering, address, spec['ports'][0]['nodePort']), lambda pods: len(pods) == 3)
-    return spec
+    cluster.kctl('caught-up')
+    return cluster.get('service', 'web', '-n', namespace)['spec']
 
 
 def node_addresses(cluster: LocalCluster) -> list[str]:
@@ -153,4 +141,5 @@ async def test_when_an_agent_is_killed_the_others_serve_new_connections_at_once(
         assert load.late == []
         for _ in range(20):
             await ask(served['clusterIP'], 8000)
-        await until(partial(answering, address, served['ports'][0]['nodePort']))  # the new agent listens there
+        cluster.kctl('caught-up')
+        await ask(address, served['ports'][0]['nodePort'])  # the new agent listens there
