@@ -9,6 +9,7 @@ import pytest
 
 from kclient.errors import Conflict, Invalid, NotFound, Unavailable, failure
 from kclient.model import ObjectList, WatchEvent
+from kclient.progress import Progress
 from kclient.release import Release
 from kcontrol.metrics import Metrics
 from kcontrol.scheduler.cycle import BindingsFirst, run_scheduler
@@ -24,6 +25,7 @@ class Api:
 
     def __init__(self) -> None:
         self.env, self.release = Env.real(1), Release()
+        self.progress = Progress()
         self.objects: dict[str, dict[str, Obj]] = defaultdict(dict)
         self.revision = 0
         self.watchers: list[tuple[str, asyncio.Queue[WatchEvent]]] = []
@@ -37,6 +39,9 @@ class Api:
         self.evicts = True
         """If False, a deleted pod stays for a while."""
         self.changed = asyncio.Event()
+
+    def of_component(self, name: str) -> Api:
+        return self
 
     def put(self, plural: str, obj: Obj) -> Obj:
         self.revision += 1

@@ -8,6 +8,7 @@ import contextlib
 import pytest
 
 from kclient.model import WatchEvent
+from kclient.progress import Progress
 from kclient.reflector import INITIAL_END
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.tasks import start_detached, stop
@@ -20,6 +21,7 @@ class Api:
     """A fake API that knows the open watches, and the events that are still to be sent."""
 
     def __init__(self, env):
+        self.progress = Progress()
         self.env = env
         self.open: dict[str, asyncio.Queue[WatchEvent]] = {}
         self.begun = 0
