@@ -1,0 +1,1 @@
+"""Mutation testing: which share of small, random faults do the tests catch?"""

@@ -1,0 +1,68 @@
+"""Confines mutated code, which may delete files or signal processes. It is no defence against hostile code.
+
+The sandbox has its own mounts, processes and network. A working folder becomes /tmp, and the copy of the checkout in
+that folder covers the checkout. All other files are read-only.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import resource
+import struct
+import subprocess
+import sys
+from pathlib import Path
+
+WORK = Path('/tmp')
+SWITCHES = WORK / 'switches'
+END_WITH_PARENT = ('setpriv', '--pdeathsig', 'KILL')
+UNSHARE = ('unshare', '--mount', '--pid', '--net', '--ipc', '--uts', '--kill-child', '--mount-proc')
+MOST_MEMORY = 4 << 30
+MOUNT_SETATTR = 442
+AT_RECURSIVE = 0x8000
+
+
+def command(folder: Path, *arguments: str) -> list[str]:
+    """The command that runs Python with these arguments in a sandbox. It must start in the checkout, as root."""
+    return [*END_WITH_PARENT, *UNSHARE, sys.executable, '-m', __name__, str(folder), *arguments]
+
+
+def _run(*words: str | Path) -> None:
+    subprocess.run(words, check=True)
+
+
+def _bind(source: Path, target: Path) -> None:
+    target.mkdir(parents=True, exist_ok=True)
+    _run('mount', '--no-mtab', '--rbind', source, target)
+
+
+def _make_all_read_only() -> None:
+    attributes = struct.pack('4Q', 1, 0, 0, 0)
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.syscall(MOUNT_SETATTR, -1, b'/', AT_RECURSIVE, attributes, ctypes.c_size_t(len(attributes))):
+        raise OSError(ctypes.get_errno(), 'cannot make the file systems read-only')
+
+
+def _enter(folder: Path) -> None:
+    if os.getpid() != 1:
+        sys.exit('The sandbox needs namespaces of its own: run ./scripts/mutation.')
+    root = Path.cwd()
+    environment = Path(sys.prefix)
+    _bind(environment, folder / 'checkout' / environment.relative_to(root))
+    _bind(folder, WORK)
+    _bind(WORK / 'checkout', root)
+    _make_all_read_only()
+    for path in (WORK, root, Path('/proc')):
+        _run('mount', '--no-mtab', '-o', 'remount,bind,rw', path)
+    for name in ('/run', '/dev/shm', '/var/tmp'):
+        _run('mount', '--no-mtab', '-t', 'tmpfs', 'tmpfs', name)
+    _run('ip', 'link', 'set', 'lo', 'up')
+    os.chdir(root)
+    os.environ.update(HOME='/var/tmp', TMPDIR=str(WORK), PYTHONDONTWRITEBYTECODE='')
+    resource.setrlimit(resource.RLIMIT_DATA, (MOST_MEMORY, MOST_MEMORY))
+
+
+if __name__ == '__main__':
+    _enter(Path(sys.argv[1]))
+    os.execv(sys.executable, [sys.executable, *sys.argv[2:]])
