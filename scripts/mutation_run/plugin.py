@@ -96,7 +96,10 @@ class Trials:
             return
         mutant.verdict = 'survived'
         limit = 10 + int(3 * expected)
-        for outcome in self._run(list(chosen), mutant.number, limit):
+        outcomes = self._run(list(chosen), mutant.number, limit)
+        if len(outcomes) > 1 and outcomes[-1].status == 'hung':  # the tests before it may have used up the time
+            outcomes[-1:] = self._run([outcomes[-1].test], mutant.number, limit)
+        for outcome in outcomes:
             if outcome.status in ('passed', 'skipped'):
                 mutant.passed.append(outcome.test)
             elif outcome.test in self.confirmed or self._run([outcome.test], 0, limit)[0].status == 'passed':
