@@ -84,6 +84,7 @@ def test_a_single_node_takes_pods_and_the_flag_replaces_its_image():
         ('nodes: [{extraPortMappings: [{containerPort: 80}]}]', 'no hostPort'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b, propagation: Bidirectional}]}]', 'propagation'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b}]}, {}]', 'on all nodes'),
+        ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b, selinuxRelabel: true}]}]', 'selinuxRelabel'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /etc/containerd/certs.d/}]}]', '--registry-mirror'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /usr/local/share/ca-certificates/a.crt}]}]', 'SSL_CERT'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /var/lib/kubelet/config.json}]}]', '.docker/config'),
@@ -155,6 +156,9 @@ def test_without_user_namespaces_the_cluster_has_loopback_addresses(monkeypatch)
     warnings: list[str] = []
     options = create.options_of(planned('networking: {podSubnet: 10.9.0.0/16}')[0], warnings.append)
     assert (options['pod_network'], options['pod_range'], len(warnings)) == ('loopback', None, 1)
+    mounting, _ = planned('nodes: [{extraMounts: [{hostPath: a, containerPath: /b}]}]')
+    with pytest.raises(ClusterError, match='extraMounts need user namespaces'):
+        create.options_of(mounting, warnings.append)
 
 
 @pytest.fixture
@@ -188,6 +192,7 @@ def test_names_go_to_standard_output_and_remarks_do_not(kind, monkeypatch):
     assert kind('get nodes') == ('', 'No kind nodes found for cluster "kind".\n')
     monkeypatch.setenv('KIND_CLUSTER_NAME', 'one')
     assert kind('get nodes').out == kind('get nodes -A -n=x').out == 'one-control-plane\none-worker\n'
+    assert goyaml.load(kind('get kubeconfig').out)['kind'] == 'Config'
     assert goyaml.load(kind('get kubeconfig').out)['contexts'] == [
         {'name': 'kind-one', 'context': {'cluster': 'kind-one', 'user': 'kind-one'}}
     ]

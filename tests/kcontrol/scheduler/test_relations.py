@@ -96,6 +96,13 @@ def test_preferred_affinity_and_anti_affinity_decide_between_equal_nodes(zones, 
     assert zones.run()['q'][0] == 'a'
 
 
+@pytest.mark.parametrize('host', ['a1', 'b2'])
+def test_the_preference_of_a_placed_pod_attracts_a_pod_without_rules(zones, pod, host):
+    like = {'podAffinity': {PREFERRED: [{'weight': 50, 'podAffinityTerm': term(HOST, app='db')}]}}
+    zones.pods(pod('web', affinity=like, nodeName=host), pod('db', labels={'app': 'db'}))
+    assert zones.run()['db'] == host
+
+
 def spread(skew=1, key=ZONE, when='DoNotSchedule', **more):
     return {
         'maxSkew': skew, 'topologyKey': key, 'whenUnsatisfiable': when,

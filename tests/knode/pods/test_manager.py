@@ -419,3 +419,13 @@ def test_pod_lifecycle_metrics_have_the_kubelets_names(node):
     errors = 'kubelet_started_containers_errors_total{code="CreateContainerConfigError",container_type="container"}'
     assert found['kubelet_started_containers_total{container_type="container"}'] == 2 + found[errors]
     assert found[errors] >= 1
+
+
+def test_the_directory_of_a_pod_is_closed_to_other_users(node):
+    async def script():
+        node.create('p')
+        await asyncio.sleep(5)
+        [state] = node.workers.states()
+        assert oct(state.paths.root.stat().st_mode) == '0o40700'
+
+    node.run(script)

@@ -157,6 +157,11 @@ def sample(count: int) -> Contents:
     return Contents(count, 4, versions, [(1, 60, 60), (-5, 9, 9)], accounts)
 
 
+def test_accounts_are_read_as_they_were_written():
+    written = sample(5)
+    assert rows.contents(bolt.Reader(io.BytesIO(database(written)))).auth == written.auth
+
+
 @pytest.mark.parametrize('count', [0, 1, 2, 3, 4, 5, 9, 10, 11, 63, 200])
 def test_a_tree_of_any_height_is_read_as_it_was_written(count: int):
     written = [(b'%01500d' % n, bytes(n * 40)) for n in range(count)]

@@ -9,6 +9,8 @@ import signal
 import socket
 import subprocess
 import sys
+from contextlib import closing
+from ipaddress import IPv4Network
 
 import pytest
 
@@ -17,6 +19,7 @@ from knode.network.netns import wire
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.spaces import keepers, this_machine
 from knode.node.errors import NetworkError
+from knode.node.linux.userns import Ids
 from tests.knode.network.netns.conftest import IDS, Make, Pod, holders
 from tests.support.waiting import until
 
@@ -205,3 +208,32 @@ async def test_an_invalid_request_gets_an_error_and_the_holder_keeps_running(net
 async def test_preparing_pod_networks_without_user_namespaces_is_a_clear_error(name: str) -> None:
     with pytest.raises(NetworkError, match='no user namespace'):
         await PodNetworks(Env.real(), name, None).prepare()
+
+
+async def test_a_probed_network_admits_each_pod_by_its_uid(networks: PodNetworks, pod: Make) -> None:
+    admitted: list[str] = []
+
+    async def admit(uid: str) -> None:
+        admitted.append(uid)
+
+    await networks.probe()
+    networks.admit = admit
+    made = await pod(networks, A)
+    assert admitted == [made.uid]
+
+
+async def test_containers_with_one_id_get_the_user_namespace_of_the_networks(name: str) -> None:
+    with closing(PodNetworks(Env.real(), name, Ids.SINGLE)) as networks:
+        await networks.prepare()
+        namespace = os.readlink(f'/proc/self/fd/{networks.user_namespace()}')
+    assert namespace.startswith('user:')
+    assert namespace != os.readlink('/proc/self/ns/user')
+
+
+async def test_only_a_change_of_the_routes_to_other_machines_is_announced(name: str) -> None:
+    announced: list[bool] = []
+    with closing(PodNetworks(Env.real(), name, IDS)) as networks:
+        networks.rerouted = lambda: announced.append(networks.routes(A))
+        for ranges in ([IPv4Network(A)], [IPv4Network(A)], []):
+            networks.set_routed(ranges)
+    assert announced == [True, False]

@@ -1,0 +1,51 @@
+"""The forms in which the Loki API passes on what a node has found."""
+
+from __future__ import annotations
+
+from urllib.parse import urlencode
+
+import pytest
+
+from kapi.server.kubelet import Kubelets
+
+LABELS = {'pod': 'web'}
+LINE = 'path=/ status=200'
+COUNT = 'count_over_time({pod="web"}[1m])'
+FOUND = {
+    'streams': [LABELS],
+    'totals': {'streams': 1},
+    'entries': [[100 * 10**9, LINE, LABELS]],
+    'ranges': [[[[['pod', 'web']], [[0, 3]]]]],
+}
+
+
+@pytest.fixture
+async def get(api, monkeypatch):
+    async def search_logs(self, node, search):
+        return FOUND
+
+    async def get(path: str, query: str = '{pod="web"}'):
+        answer = await api.get(f'/loki/api/v1/{path}?start=60&end=120&step=60&{urlencode({"query": query})}')
+        assert answer.status == 200, answer.text
+        return answer.json.get('data', answer.json)
+
+    monkeypatch.setattr(Kubelets, 'search_logs', search_logs)
+    await api.post('/api/v1/nodes', {'metadata': {'name': 'one'}})
+    await api.get('/api/v1/nodes')  # a list waits for the cache
+    return get
+
+
+async def test_queries_give_streams_vectors_and_matrices(get):
+    stream = {'stream': LABELS, 'values': [['100000000000', LINE]]}
+    assert await get('query_range') == {'resultType': 'streams', 'result': [stream]}
+    assert await get('query', COUNT) == {'resultType': 'vector', 'result': [{'metric': LABELS, 'value': [120, '3']}]}
+    series = {'metric': LABELS, 'values': [[60, '3'], [120, '3']]}
+    assert await get('query_range', COUNT) == {'resultType': 'matrix', 'result': [series]}
+
+
+async def test_streams_and_fields_are_described(get):
+    assert await get('labels') == await get('label') == ['pod']
+    assert await get('series') == [LABELS]
+    assert await get('index/stats') == {'streams': 1, 'chunks': 0, 'entries': 0, 'bytes': 0}
+    types = {field['label']: field['type'] for field in (await get('detected_fields'))['fields']}
+    assert types == {'detected_level': 'string', 'path': 'string', 'status': 'int'}
