@@ -8,6 +8,7 @@ K = TypeVar('K')
 V = TypeVar('V')
 
 MEMO_BYTES_MAX = 8 * 1024 * 1024
+"""The size of one memo. Results that it evicts are computed again."""
 ENTRY_BYTES = 512
 """Counted for each entry on top of its text: the headers of its objects and its slot."""
 

@@ -31,6 +31,7 @@ from kcore.turns import Turns
 __all__ = ['Client', 'Obj', 'ObjectList', 'WatchEvent']
 
 REQUEST_DEADLINE_S = 30.0
+"""By default, a request that takes longer raises Timeout."""
 WATCH_TIMEOUT_S = 300.0
 """How long a watch is asked to last (up to twice that, at random, so that clients do not come back all at once)."""
 WATCH_SILENCE_S = 30.0

@@ -37,6 +37,7 @@ WATCHES = 'watches'
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
 CONNECT_TIMEOUT_S = http.CONNECT_TIMEOUT_S
+"""The next server is tried when a connection takes longer to open."""
 RETRIES_MAX = 8
 """Attempts after the first one of a request, over all servers."""
 RETRY_AFTER_CAP_S = 10.0

@@ -12,6 +12,7 @@ import sys
 
 NICE = -10
 SLICE_NS = 100_000
+"""The time slice to ask for. Linux 6.12 and later honour it, and it needs no privilege."""
 _SCHED_SETATTR = {'x86_64': 314, 'aarch64': 274, 'riscv64': 274}
 """System call numbers: glibc has a wrapper only since 2.41."""
 _SCHED_ATTR = struct.Struct('=IIQiIQQQ')

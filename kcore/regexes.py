@@ -13,6 +13,7 @@ from typing import Any
 import re2
 
 CLASSES_MAX, REPEATS_MAX, INSTRUCTIONS_MAX = 16, 10_000, 10_000
+"""The most Unicode classes, counted repetitions and instructions in expressions that are compiled together."""
 _INSTRUCTION_BYTES = 18
 """Bytes of RE2's `max_mem` per instruction, with room for the instructions that the last pass removes."""
 _COSTLY = re.compile(rb'(\\[pP])|\\x\{|\\.|\{(?:\d+,)?(\d{1,4}),?\}', re.DOTALL)

@@ -41,6 +41,7 @@ PATCH_ANNOTATION = 'patch.webhook.admission.k8s.io/'
 """The prefix of the annotation that holds a webhook's patch. Only levels that keep the request's body record it."""
 log = structlog.get_logger('kapi.audit')
 FILE_BYTES_MAX = 100 * 1024 * 1024
+"""The default size at which the audit log is rotated."""
 
 
 _SECRET = frozenset({('', 'secrets'), ('authentication.k8s.io', 'tokenreviews')})

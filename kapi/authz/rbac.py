@@ -26,6 +26,7 @@ BINDINGS, CLUSTER_BINDINGS = f'{_GROUP}rolebindings/', f'{_GROUP}clusterrolebind
 _ALL = (ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS)
 EVERYWHERE = ''
 MISSING_ROLES_MAX = 10
+"""The reason of a refusal names at most this many missing roles."""
 TARGETS_KEPT = 256
 """Combinations of verb, group and resource whose names one escalation check remembers."""
 

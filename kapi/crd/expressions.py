@@ -24,7 +24,9 @@ from kcore.cel.types import BOOL, DYN, STRING, Type, optional_of
 from kcore.features.gates import Gates
 
 EXPRESSION_CHARS_MAX = 10_000
+"""A definition with a longer rule is refused."""
 EXPRESSION_MAX = 10_000_000
+"""The limit of the estimated cost of one rule. The refusal says by which factor it is exceeded."""
 SCHEMA_MAX = 100_000_000
 """The limit of the estimated cost of all rules of one version. Units are cel-go's: 1 for an access or a call."""
 SHOWN_MAX = 4

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 ADJUSTMENT_S = 10.0
+"""The interval at which unused seats are lent anew."""
 SMOOTHING = 0.977
 """How much of a lower demand is carried over for one adjustment (upstream's figure)."""
 TARGET_MIN = 0.001

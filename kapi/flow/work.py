@@ -12,7 +12,9 @@ from kapi.registry.options import flag, text
 from kapi.requestinfo import RequestInfo
 
 OBJECTS_PER_SEAT = 100
+"""A list takes one seat for this many objects."""
 WIDTH_MAX = 10
+"""The most seats that one list takes."""
 WIDTH_OF_NOMINAL = 0.15
 """The largest share of its level's nominal seats that one request may take."""
 

@@ -38,6 +38,7 @@ NOTE_WAIT = 3 * SECOND
 """A change waits this long for the note of its author."""
 NOTE_POLL_S = 0.05
 RETRY_S = 30.0
+"""A recording that has paused is tried again after this time."""
 REPLAY_S = 60.0
 REPLAY_ITEMS = 2_000
 STOP_S = 1.0

@@ -32,6 +32,7 @@ log = structlog.get_logger('kapi.aggregation')
 PROBE_INTERVAL_S = 5.0
 """The interval at which a remote server's availability is probed."""
 PROBE_TIMEOUT_S = 5.0
+"""An APIService whose server takes longer to answer becomes unavailable."""
 PROBE_BYTES_MAX = 4 * 1024 * 1024
 """A larger discovery document is not read."""
 MANAGED = 'kube-aggregator.kubernetes.io/automanaged'

@@ -29,6 +29,7 @@ PAGE_READ_FACTOR = 4
 SELECT_ITEMS = 500
 """A selector decodes and tests this many objects before other requests get a turn."""
 CONTINUE_CHARS_MAX = 4_096
+"""A longer continue token gets 400."""
 
 EXPIRED_CONTINUE = (
     'The provided continue parameter is too old to display a consistent list result. You can start a new list without '

@@ -43,7 +43,9 @@ Transform = Callable[[Obj], Awaitable[Obj]]
 """Turns a draft of the stored object (see `Rules.draft`) into the wanted one. It may run several times."""
 
 GENERATE_ATTEMPTS_MAX = 8
+"""The names that are tried for a `generateName`, before the answer is 409."""
 DELETE_ATTEMPTS_MAX = 20
+"""The attempts to delete an object that keeps changing, before the answer is 409."""
 
 
 class Hooks(Protocol):

@@ -37,6 +37,7 @@ HANDSHAKES, HANDSHAKE_S = 16, 0.1
 A handshake that takes longer is waiting for its client.
 """
 ACCEPT_RETRY_S = 0.2
+"""Accepting pauses this long when the process has run out of descriptors."""
 _LEFT = frozenset({errno.ECONNABORTED, errno.EPROTO, errno.ECONNRESET})
 """Errors of `accept` that mean the client has left. Any other is the server's own: descriptors, memory."""
 SWEEPS = 6

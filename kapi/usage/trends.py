@@ -15,7 +15,9 @@ from kcore.env import Clock
 from kcore.meta.objects import Obj, condition_is, labels_of, name_of, uid_of
 
 PERIOD_S, SAMPLES = 15.0, 60
+"""The interval between samples, and how many are kept. They are only in memory, so a restart begins anew."""
 NODES_MAX, SERIES_MAX, LABEL_CHARS_MAX = 100, 5_000, 4_096
+"""A cluster with more real nodes has no history. Further series, and pods with longer labels, are left out."""
 _NODES, _LEASES = '/registry/nodes/', '/registry/coordination.k8s.io/leases/kube-node-lease/'
 
 

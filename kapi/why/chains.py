@@ -17,6 +17,7 @@ from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, condition_is, controller_of, deleting, get_path, meta
 
 STEPS_MAX = 12
+"""A longer chain of causes is cut off."""
 Wanted = Callable[[Change], object]
 
 

@@ -16,6 +16,7 @@ from kcore.meta.objects import Obj, deleting, meta
 from kcore.meta.times import parse_time
 
 FINDINGS_MAX = 30
+"""Further findings of one explanation are left out."""
 RULES: dict[str, Callable[[Inquiry, Ref, Obj], Findings]] = {
     'pods': pods.pod,
     'nodes': infrastructure.node,

@@ -17,6 +17,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, name_of, namespace_of, spec_of
 
 LINES_MAX, LINE_CHARS_MAX = 10, 500
+"""The log lines that an explanation quotes of a container, and the length of each."""
 QUESTIONS_MAX, ANSWER_S = 10, 2.0
 """The most requests of one explanation to node agents, and the timeout of each. None follows one that timed out."""
 

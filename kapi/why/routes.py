@@ -23,6 +23,7 @@ from kcore.meta.gvk import SECRETS, Resource
 from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, status_of
 
 BACKENDS_MAX = 200
+"""Further backends are not checked."""
 _HARMLESS = frozenset({'IgnoredAnnotation', 'InvalidAnnotation'})
 _EXPLAINED = frozenset({'BackendNotFound', 'UnknownClass', 'UnknownParent'})
 """The warnings whose causes are found in the objects, unless the user may not read those."""

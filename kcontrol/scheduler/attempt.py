@@ -19,6 +19,7 @@ from kcontrol.scheduler.podinfo import PodInfo
 SAMPLE_MIN_NODES = 100
 """The search ends once it has enough feasible nodes, but not before it has this many."""
 SAMPLE_MIN_PERCENT = 5
+"""The least share of the nodes that the default sample has, however large the cluster is."""
 
 
 class Refusal(NamedTuple):

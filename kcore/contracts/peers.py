@@ -26,6 +26,7 @@ OWN_NETWORK = 'kubeling.dev/OwnNetwork'
 """Pod condition. The agent sets it to False when a policy selects a pod on the machine's network."""
 NOT_ENFORCED = 'NetworkPolicyNotEnforced'
 NAMED_PAIRS_MAX = 1000
+"""The most pairs of a peer and a named port in a policy's egress rules. A peer counts once for each KiB."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 ProtocolFactory = Callable[[], asyncio.Protocol]
 BACKLOG = 1_024
+"""The connections that may wait to be accepted. The kernel drops further ones."""
 HANDSHAKE_THREADS = max(1, min(4, (os.cpu_count() or 1) - 1))
 """The number of threads for TLS handshakes. One processor is left to the event loop."""
 PROBES = {'TCP_KEEPIDLE': 4, 'TCP_KEEPINTVL': 2, 'TCP_KEEPCNT': 3}

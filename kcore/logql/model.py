@@ -16,11 +16,14 @@ OWN_LABELS = ('namespace', 'pod', 'container', 'node', 'stream')
 LEVEL = 'detected_level'
 LEVELS = ('trace', 'debug', 'info', 'warn', 'error', 'critical', 'fatal')
 LINES_MAX = 5000
+"""A query with a larger `limit` gets 400. `kctl` asks for further pages instead."""
 SERIES_MAX = 500
+"""A query that yields more series gets 400."""
 TOO_MANY_SERIES = f'the query has more than {SERIES_MAX} series: combine them, as in sum by (pod) (...)'
 NO_ANSWER = 'did not answer'
 """Part of the warning about a node whose lines are missing from a result."""
 RESULT_BYTES_MAX = 4 << 20
+"""The size of the lines that one node returns. A result that is cut has a warning."""
 CUT = f'the result is incomplete: a node returns at most {RESULT_BYTES_MAX >> 20} MiB for one query'
 SEARCH_S = 25.0
 """An agent gives up a query after this time."""

@@ -13,6 +13,7 @@ from kcore.logql.model import Labels, QueryError
 from kcore.logql.values import regex
 
 FORMATTED_CHARS_MAX = 256 << 10
+"""A query whose template yields a longer text gets 400."""
 COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {
     '==': operator.eq, '!=': operator.ne, '>': operator.gt, '>=': operator.ge, '<': operator.lt, '<=': operator.le,
 }  # fmt: skip

@@ -12,6 +12,7 @@ from kcore.regexes import Budget
 T = TypeVar('T')
 
 QUERY_CHARS_MAX = 16_384
+"""A longer query gets 400, and so does one with more tokens, nested parentheses or expressions than below."""
 TOKENS_MAX = 400
 NESTING_MAX = 20
 REGEXES_MAX = 32

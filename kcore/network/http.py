@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 HEAD_BYTES_MAX = 10 << 20
 """The size limit of an answer's status line and headers together."""
 HEADERS_MAX = 10_000
+"""A request fails if its answer has more headers."""
 CONNECT_TIMEOUT_S = 5.0
 OPENING_PATIENCE_S = 0.5
 """A connection that takes longer to open no longer holds up the next one."""

@@ -20,6 +20,7 @@ from kcore.network.http2.fields import Field, Head
 from kcore.network.http2.streams import IGNORED, Block
 
 HEADERS_MAX = 128
+"""A request with more headers gets 431."""
 PATIENCE_S = 30.0
 """The time for a request's headers, and for the rest of a body whose response is complete."""
 IDLE_S = 300.0

@@ -17,6 +17,7 @@ from kctl.local.layout import ClusterError
 from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT, VOLUME
 
 SILENCE_S = 12 * BEAT_S
+"""The volumes of a node that is silent for this long are reported as missing."""
 FRAME_BYTES_MAX = 1 << 20
 Frames = Iterator[tuple[bytes, bytes]]
 """The kind and the content of each frame of a node's answer."""

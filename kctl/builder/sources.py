@@ -25,6 +25,7 @@ DATA_DIRECTORY = '.kubeling'
 """A cluster's data directory, with its keys, often lies in the project's directory. No pattern brings it back."""
 LINKS_MAX = 255
 KNOWN_MAX = 200_000
+"""The files of a context whose digests are kept. Further files are read in every build."""
 SETTLED_NS = 2_000_000_000
 """A file that changed more recently may change again without getting another time, so its digest is not kept."""
 

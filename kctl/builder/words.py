@@ -15,6 +15,7 @@ from kctl.builder.patterns import compiled, literal
 CHARS_MAX = 1 << 20
 """Limit of an expanded argument. Each line could otherwise double a variable."""
 DEPTH_MAX = 32
+"""A Dockerfile whose variables are nested deeper is refused."""
 _NAME = re.compile(r'\d+|[@*#?$!-]|\w*')
 _OPERATOR = re.compile(r':?[-+?]|##?|%%?|//?|}')
 _PATTERN_PART = re.compile(r'\\.|.', re.DOTALL)

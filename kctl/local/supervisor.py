@@ -34,9 +34,11 @@ from kctl.local.warm import Warm, shared
 from knode.node.linux.host import watch_removals
 
 RESTART_FIRST_S, RESTART_CAP_S = 0.2, 10.0
+"""The first and the longest pause before a component is restarted."""
 STABLE_AFTER_S = 30.0
 """A component that ran this long starts its back-off anew when it dies."""
 UPKEEP_S = 10.0
+"""A moved data directory, a changed clock and an ageing certificate are noticed within this time."""
 MANAGERS_WAIT_S = 5.0
 """Managers start when the API servers and the nodes are ready, or after this time.
 

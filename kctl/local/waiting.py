@@ -14,6 +14,7 @@ from kctl.local.progress import Progress
 STORE_START_S = 120.0
 """The time that a store member may take to start. It verifies all its tables before it serves."""
 START_TIMEOUT_S = 60.0
+"""The time for one step of a start. After it, `up` names the step and stops everything."""
 
 
 def holds(obj: Obj, condition: str) -> bool:

@@ -40,6 +40,7 @@ from kstore.errors import StoreError
 log = structlog.get_logger('kctl.coordinator')
 
 PERIOD_S, RETRY_S = 5.0, 0.5
+"""The interval between checks of the cluster, and the pause before a retry."""
 
 
 class CoordinatorConfig(Config):

@@ -18,6 +18,7 @@ from kstore.client import StoreClient
 from kstore.errors import StoreError
 
 VOTERS_MAX = 5
+"""The members of further servers stay learners."""
 CONNECT_S = 3.0
 Status = Mapping[str, Any]
 """A member's status, as `StoreClient.status` returns it."""

@@ -23,6 +23,7 @@ from kctl.machines.plan import api_client
 from kctl.machines.roster import KEYS_ANNOTATION, UID_LABEL, Roster, change
 
 CONFIRM_S = 120.0
+"""A rotation fails if a machine takes longer to confirm a step. It can be repeated."""
 POLL_S = 0.25
 RELOAD_S = 2.0
 """Within this time every process has read its changed files."""

@@ -26,6 +26,7 @@ from kctl.machines.versions import Release, obstacle
 from kctl.printers import aligned
 
 STEP_S = 120.0
+"""An upgrade fails if a step takes longer. It can be repeated."""
 POLL_S = 0.1
 
 

@@ -14,6 +14,7 @@ from kcore.env import Env
 from kctl.registry.errors import Refusal
 
 UPLOADS_MAX = 256
+"""The most unfinished uploads. A further one ends the one that has waited longest, or gets 429 if none waits."""
 IDLE_S = 900.0
 FREE_BYTES_MIN = 256 << 20
 """Room that a push leaves on the disk, which the cluster's store shares. Nodes evict pods at half of it."""

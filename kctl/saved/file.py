@@ -35,6 +35,7 @@ MAGIC, VERSION = b'kubeling saved cluster ', 1
 HEAD = b'%b%d\n' % (MAGIC, VERSION)
 TRAILER, END = struct.Struct('>QQIQ4s'), b'end\n'
 INDEX_BYTES_MAX = 16 << 20
+"""A file with a larger index is refused."""
 TEXT_CHARS_MAX = 300
 _HEAD = re.compile(MAGIC + rb'(\d{1,9})\n')
 

@@ -23,6 +23,7 @@ from kingress.routing.table import Address, Backend, Limits, Rule, Site
 IDLE_S = 75
 """A client that sends no complete head, or reads nothing, for this long is disconnected."""
 ENDPOINTS_TRIED_MAX = 5
+"""A request gets 502 or 504 once this many endpoints have failed."""
 MIRRORS_MAX, MIRROR_BYTES_MAX = 256, 1 << 20
 """Most mirrored requests in flight, and how far one may lag. Further copies are dropped, so they slow no client."""
 MIRROR_LIMITS = Limits(total_s=30)

@@ -30,6 +30,7 @@ from kingress.routing.messages import (
 )
 
 TARGET_BYTES_MAX = 16 * 1024
+"""A request with a longer target gets 414."""
 LINE_BYTES_MAX = TARGET_BYTES_MAX + 1024
 """The size limit of a request line and of a status line."""
 _REQUEST_LINE = re.compile(rb'(%b+) ++([!-~\x80-\xff]++) ++HTTP/1\.([01])\r\n' % TOKEN).match

@@ -8,6 +8,7 @@ from typing import Protocol, TypeVar
 from kingress.routing.messages import HOP_BY_HOP, Malformed, Message, Request, Response
 
 HEAD_BYTES_MAX = 64 * 1024
+"""A request with a larger head gets 431, and such a response becomes 502."""
 FORWARDING = frozenset(
     b'forwarded x-forwarded-for x-forwarded-host x-forwarded-port x-forwarded-proto x-forwarded-scheme x-real-ip '
     b'x-scheme proxy'.split()

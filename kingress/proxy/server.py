@@ -29,7 +29,9 @@ log = structlog.get_logger('kingress.proxy')
 
 BACKLOG, ACCEPTED_AT_ONCE = 4096, 256
 CONNECTIONS_MAX = 20_000
+"""The most clients of one process, if it has two descriptors for each. Further ones wait in the backlog."""
 HANDSHAKE_S = 20.0
+"""A connection whose TLS handshake takes longer is closed."""
 PREFACE = b'PRI * HTTP/2'
 _server_names: WeakKeyDictionary[ssl.SSLObject, bytes] = WeakKeyDictionary()
 

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger('knode.storage')
 
 WORKERS = 4
+"""The operations on volumes that a node runs at once. Further ones wait."""
 RETRY_BASE_S, RETRY_CAP_S = 0.25, 30.0
 ABANDONED_S = 1.0
 """The period of the search for pods whose pauser is gone."""

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 DEPTH_MAX = 256
+"""A deeper tree cannot be copied, measured, recycled or given to an `fsGroup`. Its volume can still be deleted."""
 FICLONE = 0x40049409
 CHUNK_BYTES = 1 << 30
 

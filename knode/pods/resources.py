@@ -20,6 +20,7 @@ NO_CORE_DUMPS = {'RLIMIT_CORE': (0, 0)}
 IMAGE_RLIMITS = NO_CORE_DUMPS | {'RLIMIT_NOFILE': (1 << 20, 1 << 30)}
 """Images expect more open files than the 1024 of a login shell. The shim lowers both numbers to its own hard limit."""
 DATA_FACTOR, DATA_SPARE_BYTES = 2, 1 << 30
+"""`RLIMIT_DATA` is the memory limit times this factor, plus these bytes."""
 
 
 def requests(pod: Obj) -> dict[str, int]:

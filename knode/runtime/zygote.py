@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger('knode.zygote')
 
 FORK_TIMEOUT_S = 10.0
+"""A zygote that takes longer is replaced, and the new one is asked once more."""
 FORKS_AT_ONCE = 64
 """Most requests that wait in the zygote's socket. The kernel buffers a few hundred."""
 SHIM_MAIN = Path(__file__).parent / 'shim' / '__main__.py'

@@ -31,7 +31,9 @@ TOKEN_REVIEWS = Resource('authentication.k8s.io', 'v1', 'tokenreviews', 'TokenRe
 ACCESS_REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
 VERBS = {'GET': 'get', 'HEAD': 'get', 'POST': 'create', 'PUT': 'update', 'PATCH': 'patch', 'DELETE': 'delete'}
 TOKEN_TTL_S, ALLOWED_TTL_S, DENIED_TTL_S = 120.0, 300.0, 30.0
+"""How long the results of reviews are cached. A change of a token or a permission can take as long to apply."""
 ANSWERS_MAX = 1024
+"""The most cached results. The oldest is evicted."""
 SUBRESOURCES: Mapping[str, tuple[str, ...]] = {
     'stats': ('stats',), 'metrics': ('metrics',), 'logs': ('log',), 'checkpoint': ('checkpoint',),
     'pods': ('pods', 'proxy'), 'runningpods': ('pods', 'proxy'), 'configz': ('configz', 'proxy'),

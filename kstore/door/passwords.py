@@ -19,6 +19,7 @@ THREADS = 2
 WAITING_MAX = 256
 """Passwords that wait for a thread; one more is refused."""
 PASSWORD_BYTES_MAX = 72
+"""The most that bcrypt takes. A longer password cannot be set."""
 _HASH = re.compile(rb'\$2[aby]\$(0[4-9]|1[0-6])\$[./A-Za-z0-9]{53}')
 """A client may bring its own hash. One of a higher cost matches nothing, because it could hold a thread for days."""
 

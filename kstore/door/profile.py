@@ -17,6 +17,7 @@ from kcore.protobuf import message, varint
 from kstore.door.pages import Page
 
 SECONDS_MAX = 300
+"""A request for a longer profile gets 400."""
 PERIOD_NS = 10_000_000
 
 Stack = tuple[tuple[str, str, int], ...]

@@ -24,6 +24,7 @@ LEASES_MAX = 100_000
 EXPIRE_BATCH_MAX = 256
 """Leases ended by one log entry."""
 CHECKPOINT_BATCH_MAX = 1_024
+"""The leases in one checkpoint. The rest follows in the next round."""
 CHECKPOINT_S_MIN = 5.0
 """A lease is checkpointed when this much of its time, or a tenth of its TTL if that is longer, has passed."""
 

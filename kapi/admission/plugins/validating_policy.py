@@ -26,6 +26,7 @@ from kcore.meta.objects import status_of
 
 ANNOTATION_CHARS_MAX = 10 * 1024
 FAILURES, FAILURES_MAX = 'validation.policy.admission.k8s.io/validation_failure', 50
+"""The audit annotation for failed validations, and how many one event lists. The rest is left out."""
 
 
 @dataclass(frozen=True, slots=True)

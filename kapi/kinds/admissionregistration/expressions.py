@@ -18,6 +18,7 @@ from kcore.cel.values import PROTOBUF_NAMES
 from kcore.meta import names
 
 EXPRESSION_BYTES_MAX = 16 * 1024
+"""A policy or webhook configuration with a longer expression is refused."""
 CONDITIONS_MAX = 64
 
 

@@ -20,6 +20,7 @@ from kcore.meta import names
 from kcore.network import pem
 
 BUNDLE_BYTES_MAX = 1 << 20
+"""A larger bundle gets 422."""
 
 
 class ClusterTrustBundleStrategy(PlainStrategy):

@@ -27,6 +27,7 @@ from kcore.meta.times import parse_time
 from kcore.network import pem
 
 UID_BYTES_MAX, REQUEST_BYTES_MAX, CHAIN_BYTES_MAX = 128, 10 * 1024, 100 * 1024
+"""The size limits of a uid, the stub request and the issued chain. A larger one gets 422."""
 REFRESH_MARGIN = timedelta(minutes=10)
 _TIMES = ('notBefore', 'notAfter', 'beginRefreshAt')
 

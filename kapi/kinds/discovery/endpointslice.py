@@ -15,7 +15,9 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
 ENDPOINTS_MAX = 1000
+"""A slice with more endpoints gets 422."""
 ADDRESSES_MAX = 100
+"""An endpoint with more addresses gets 422."""
 SHOWN_MAX = 3
 PORTS_MAX = 20_000
 HINTS_MAX = 8

@@ -12,6 +12,7 @@ from kcore.features.choice import CHECK_PATH, PATH, Wish, parse
 from kcore.tasks import BadSetting
 
 FINDINGS_MAX = 2_000
+"""The findings that a check lists. The rest is only counted."""
 
 
 async def route(ctx: Context) -> Reply:

@@ -27,6 +27,7 @@ from kcore.logql.values import duration, size
 from kcore.meta.objects import Obj
 
 SELECTORS_MAX = 20
+"""A request with more `match[]` parameters gets 400."""
 SAMPLED_LINES = 200
 """Fields are detected in this many of the newest lines."""
 

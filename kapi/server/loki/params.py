@@ -12,6 +12,7 @@ from kcore.logql.values import duration
 from kcore.meta.times import parse_time
 
 POINTS_MAX = 11_000
+"""A query with more steps in its period gets 400."""
 _NUMBER = re.compile(r'[0-9]{1,19}(\.[0-9]{1,19})?')
 
 

@@ -12,6 +12,7 @@ from kcore.logql.model import SECOND, SERIES_MAX, TOO_MANY_SERIES, QueryError, S
 from kcore.meta.objects import Obj
 
 SAMPLES_MAX = 500_000
+"""A query that yields more samples gets 400."""
 
 
 async def samples(nodes: Nodes, metric: Metric, search: Search) -> dict[Key, list[tuple[float, str]]]:

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from kctl.verbs.lib.session import Session
 
 SIGNED_WITHIN_S = 30.0
+"""After this time, `create user` reports that the request was not signed."""
 
 
 def create_user(session: Session, name: str, groups: tuple[str, ...], lasts: str) -> bytes:

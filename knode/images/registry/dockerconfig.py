@@ -27,6 +27,7 @@ from knode.node.errors import ImageError
 log = structlog.get_logger('knode.images')
 
 HELPER_TIMEOUT_S = 20.0
+"""A pull goes on without the login of a credential helper that takes longer."""
 HUB_SERVER = 'https://index.docker.io/v1/'
 HUB_NAMES = (DOCKER_HUB, HUB_ADDRESS)
 """Keys that become HUB_KEY. Otherwise they would hide the logins that pods have under that one."""

@@ -23,6 +23,7 @@ ACCEPTED = ', '.join((*INDEXES, *MANIFESTS))
 MANIFEST_BYTES_MAX = 4 << 20
 LAYERS_MAX = 127
 INDEX_DEPTH_MAX = 4
+"""A pull or load fails if indexes are nested deeper."""
 T = TypeVar('T')
 ALSO_RUNS = {'amd64': '386', 'arm64': 'arm'}
 """The 32-bit architecture that a processor takes if an image has nothing better."""

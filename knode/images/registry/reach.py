@@ -13,6 +13,7 @@ from knode.images.registry.proxies import proxy_of
 LOOKUP_S, CONNECT_S = 2.0, 3.0
 """A machine without a network fails the lookup. One that passes it gets time for a lost packet."""
 REMEMBERED_S = 60.0
+"""How long a registry counts as unreachable after a failure."""
 
 
 class Reach:

@@ -25,6 +25,7 @@ from knode.node.errors import BadRequestError
 SEARCHES_AT_ONCE = 2
 """Most concurrent searches. Of the agent's four disk threads, one stays free for the collector and one for pods."""
 REQUESTS_MAX = 100
+"""The most open queries and tails. For a further one, the node is reported as not answering."""
 REQUEST_BYTES_MAX = 4 << 20
 HEARTBEAT_S = 1.0
 CATCH_UP_S = 2.0

@@ -17,6 +17,7 @@ from knode.logs.store.source import READ_BYTES, Chunk, Source
 from knode.logs.store.store import Store
 
 STREAMS_MAX = 50_000
+"""The most sets of labels. Beyond it the oldest lines are dropped."""
 FREE_BYTES_MIN = 256 << 20
 """The store shrinks to leave this much free: twice the default threshold at which pods are evicted."""
 SIZE_MIN = 1 << 20

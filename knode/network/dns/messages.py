@@ -19,6 +19,7 @@ from knode.network.dns.zone import TTL_S, Answer, Record
 UDP_BYTES = 512
 """The size limit of a UDP answer to a client that states no limit."""
 UDP_BYTES_MAX = 4096
+"""The largest answer by UDP, whatever the client offers. A longer one is truncated, so that the client uses TCP."""
 TCP_BYTES_MAX = 65_535
 RECORD_BYTES_MIN = 14
 TRANSFERS = (dns.rdatatype.AXFR, dns.rdatatype.IXFR)

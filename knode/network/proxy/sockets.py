@@ -19,6 +19,7 @@ from knode.network.proxy.model import LOOPBACK, Address
 
 Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024
+"""The connections that may wait to be accepted. The kernel drops further ones."""
 PRIVILEGED_PORTS = 1024
 OUTSIDE = '127.255.255.2'
 """The source address shown for clients of other machines. Left to the kernel, they would arrive as 127.0.0.1."""

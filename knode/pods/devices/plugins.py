@@ -29,6 +29,7 @@ CALL_TIMEOUT_S = 45.0
 CDI_DIRECTORIES = ('/etc/cdi', '/var/run/cdi')
 """Of two devices with one name, that of the later directory counts."""
 CDI_BYTES_MAX = 1 << 20
+"""The devices of a larger CDI file cannot be resolved, and their pods get `FailedPrepareDynamicResources`."""
 
 
 class _Model(BaseModel):

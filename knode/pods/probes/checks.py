@@ -23,8 +23,10 @@ Outcome = tuple[bool, str]
 """Whether a check passed, and a message. The message of a check that passed is a warning."""
 
 BODY_BYTES_MAX = 10 * 1024
+"""The rest of a longer body is dropped."""
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 REDIRECTS_MAX = 10
+"""A probe with more redirects fails."""
 _NO_TIMEOUT = aiohttp.ClientTimeout()
 """The probe's own deadline covers connecting, too."""
 

@@ -20,6 +20,7 @@ from knode.node.linux import host
 LINE_BYTES_MAX = 16 * 1024
 FILE_BYTES_MAX = 10 * 1024 * 1024
 FILES_MAX = 5
+"""The files of one log. Rotation deletes the oldest."""
 BACKLOG_FILES_MAX = 100
 """The number of files, the live one included, while a reader is behind."""
 BACKLOG_FREE_BYTES_MIN = 1 << 30

@@ -26,6 +26,7 @@ PROTOCOLS = (
 MESSAGE_BYTES_MAX = 32 * 1024 * 1024
 """The size limit of a message, as upstream. Some clients send all of a command's input in one message."""
 HEARTBEAT_S = 30.0
+"""The interval of the pings that find a dead client, whose command is then ended."""
 
 
 class Socket:

@@ -22,6 +22,7 @@ from knode.pods.state import PodState
 from knode.runtime.driver import LOCALHOST
 
 CONNECT_TIMEOUT_S = 5.0
+"""The time for connecting to a pod's port. Port forwarding reports a timeout on its error channel."""
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 

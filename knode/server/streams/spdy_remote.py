@@ -30,6 +30,7 @@ CREATION_S = 30.0
 LINGER_S = 2.0
 """How long a client may take to close after it has received the outcome."""
 HEARTBEAT_S = 30.0
+"""The interval of the pings that find a dead client, whose command is then ended."""
 SIZES_BYTES_MAX = 4096
 """Most buffered bytes of terminal sizes that have not been parsed yet."""
 
