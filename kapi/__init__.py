@@ -24,7 +24,7 @@ These deliberate differences from Kubernetes are too small for docs/divergences.
   round robin, new ones first, not by virtual time. A wide request costs its flow one round per seat, and a write
   takes one seat whatever its watchers. Leases of nodes and controllers and node status never wait. `Retry-After` is 1
   s, and `dump_queues` shows no executing requests. Reason: the server has one thread, which a flood of reads would
-  otherwise fill; see security.
+  otherwise fill; see `kapi.flow`.
 - Use of a legacy ServiceAccount token is recorded only on its Secret (`kubernetes.io/legacy-token-last-used`),
   without a warning, audit annotation or metric. Reason: authenticators see the token, not the request.
 - The modes of constrained impersonation are tried in a fixed order, before plain `impersonate`, and no result is
@@ -45,4 +45,8 @@ These deliberate differences from Kubernetes are too small for docs/divergences.
 - The API server's request metrics count requests for local resources, not health checks, discovery or aggregated
   APIs. The SLI histogram includes the time of webhooks. The scheduler's durations end at its decision, before the
   binding is written. Reason: each is measured at one place, at no further cost per request.
+- A node's serving certificate is approved without a person if it has the node's own name, and no address of another
+  node, API server or Service. Reason: nodes join without manual approval.
+- Pods have the selectable field `kubeling.dev/simulator`. Reason: a simulator watches the pods of all its nodes at
+  once.
 """

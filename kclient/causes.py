@@ -1,4 +1,7 @@
-"""State the cause of writes, so that `kctl why` and `kctl history` can show it."""
+"""State the cause of writes, so that `kctl why` and `kctl history` can show it.
+
+Writes inside `with caused_by(Cause(...))` get the header `Kubeling-Cause`.
+"""
 
 from __future__ import annotations
 

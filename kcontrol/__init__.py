@@ -34,4 +34,7 @@ These deliberate differences from Kubernetes are too small for docs/divergences.
   sample still spans the zones, and a new node does not reorder the others.
 - ServiceExports and ServiceImports are stored as `v1alpha1`; upstream stores `v1beta1`. Reason: members of 0.2.0
   serve only that.
+- A search for devices that exceeds its steps rejects only that node. From 1.36, upstream ends the attempt with an
+  error, after 10 s. Reason: the search shares a thread with the controllers, so it must give up sooner.
+- The cleaner of legacy tokens makes its first pass a day after its start. Reason: the clock may be wrong.
 """

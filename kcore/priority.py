@@ -1,5 +1,8 @@
 """Asks the kernel to run a latency-critical thread soon after it wakes up.
 
+It also lowers the nice value, which needs root or a sufficient `RLIMIT_NICE`. A process that leads its session does the
+same for the session's autogroup.
+
 Source: sched_setattr(2), sched(7) and Linux's Documentation/scheduler/sched-eevdf.rst.
 """
 

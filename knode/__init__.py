@@ -44,8 +44,9 @@ These deliberate differences from the kubelet are too small for docs/divergences
   `/var/lib/kubelet/pods` shows only CSI volumes. Reason: the agent follows no path that a pod can change.
 - A UDP flow keeps its first backend until that endpoint is removed or the flow is idle for 30 s. Reason: like
   conntrack, with other timeouts.
-- A `hostPort` is forwarded only while the pod is ready. With equal host and container ports there is no forwarding,
-  and the program must bind all addresses itself. Reason: the program could not bind a forwarded port.
+- For a pod on the machine's network, a `hostPort` is forwarded only while the pod is ready. With equal host and
+  container ports there is no forwarding, and the program must bind all addresses itself. Reason: the program could
+  not bind a forwarded port.
 - A resized process keeps its `RLIMIT_DATA`, and polled memory follows at the next poll. A Deferred resize is retried
   when a pod ends or shrinks, not every minute. Reason: there is no periodic sync.
 - A pod's `status.resources` has only CPU and memory, as they were set and not as a control group rounds them. The
@@ -58,6 +59,10 @@ These deliberate differences from the kubelet are too small for docs/divergences
 - The kubelet API has no `/run/…` or `/debug/…`, and only `ping` below `/healthz/`. Its `/statusz` and `/flagz` are
   only text. `POST /checkpoint/…` answers 500, Unimplemented. Reason: use `exec` to run commands; checkpoints need
   CRIU.
+- Without root, `runAsUser` on a program of the machine maps the agent's user to that number. Without user namespaces it
+  is a CreateContainerError. Reason: the kernel grants one id.
+- A full disk without removable images is no `FreeDiskSpaceFailed`. Reason: a laptop's disk is often full of something
+  else.
 """
 
 import sys

@@ -1,6 +1,6 @@
 """The replicated key-value store: Raft, write-ahead log, MVCC, leases, watch.
 
-These deliberate differences from etcd are too small for docs/divergences.md:
+These deliberate differences from etcd are too small for docs/kstore.md:
 
 - A member that is added as a voter votes only once it has started and caught up; the list shows it as a voter before.
   Member ids have 31 bits, and cluster ids 32. A member is dialled at its first peer URL. Reason: a mistyped URL
@@ -9,8 +9,8 @@ These deliberate differences from etcd are too small for docs/divergences.md:
   Without that authority, TLS between members needs `--peer-auto-tls`. Reason: etcd also looks up the caller's
   address, and falls back to the system's authorities.
 - The JSON gateway has no WebSockets, and refuses malformed JSON in other words. It ignores a client certificate's
-  name, where etcd refuses the request while auth is on. Reason: send a stream's requests in the body, and log in with
-  a password.
+  name, where etcd refuses the request while auth is on. Send a stream's requests in the body, and log in with a
+  password.
 - Tokens are signed instead of logged, and `--auth-token` has no `jwt`. "revision of auth store is old" never occurs.
   A password hash of a cost above 16 matches nothing. Reason: a login costs no write; a write is checked against the
   accounts of the moment at which it is applied.
@@ -44,6 +44,11 @@ These deliberate differences from etcd are too small for docs/divergences.md:
   ends with its cause.
 - A snapshot or backup that is read very slowly under heavy writes fails, and `kctl backup` begins again. Reason: the
   memory map cannot grow under an open read.
+- `--enable-pprof` serves only CPU profiles. `--quota-backend-bytes` is rounded up to MiB, and counts the pages in use.
+  Reason: the rest describes Go and bbolt.
+- Keep-alive pings may come at any interval. Reason: they count towards the limit of frames that serve no request.
+- The store's own command line refuses `del "" --prefix`, and exits with 1 if the requested item does not exist. Reason:
+  with an unset variable, `etcdctl` deletes every key.
 """
 
 from kcore import __version__ as __version__

@@ -2,6 +2,10 @@
 
 The verb `impersonate` allows any request as that user. A constrained mode needs `impersonate:MODE` on the identity, and
 `impersonate-on:MODE:VERB` on the request. Source: apiserver pkg/endpoints/filters/impersonation.
+
+- `user-info` covers users, groups, uids and extra fields, but no node, no ServiceAccount and not `system:masters`.
+- `serviceaccount` covers ServiceAccounts, and `arbitrary-node` nodes.
+- `associated-node` covers only the node of the pod whose token makes the request.
 """
 
 from __future__ import annotations

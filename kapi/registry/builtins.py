@@ -1,6 +1,10 @@
 """The rules of the two updates that exchange a built-in object: for a user's own, and back.
 
 Neither removes the object. So the custom resources of a definition stay, and are served all the time.
+
+A create replaces an untouched built-in object, except for its uid and status, if the user may also update it. Watchers
+see both exchanges as MODIFIED. `kapi.server.handlers.builtins` makes them, and `kapi.server.helm` hides the object from
+Helm.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The audit stage: the events for the arrival of a request and for its response."""
+"""The audit stage: the events for the arrival of a request and for its response.
+
+It also records bad credentials, refusals and clients that disconnect.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Serves `static/` at /ui/, and its Swagger page at /swagger-ui/.
 
 The files hold nothing about the cluster, so they need no credentials: the sign-in page must load without any.
+
+Names, annotations, events and logs are drawn as text. Trusted Types forbid turning strings into markup, and scripts and
+style sheets need the response's nonce. Style attributes are allowed, because the terminal needs them. Swagger UI runs
+without Trusted Types.
 """
 
 from __future__ import annotations

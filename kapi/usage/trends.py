@@ -1,4 +1,8 @@
-"""The CPU and memory of nodes and pods over the last minutes, which the dashboard shows when a graph is opened."""
+"""The CPU and memory of nodes and pods over the last minutes, which the dashboard shows when a graph is opened.
+
+`?history=true` on a list of metrics.k8s.io returns the sums over the selected pods or nodes, deleted ones included. It
+needs the same right as the list. Simulated nodes have no history.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Why a pod has no node: the scheduler's verdicts as a table, and advice for each reason in them."""
+"""Why a pod has no node: the scheduler's verdicts as a table, and advice for each reason in them.
+
+The scheduler's event names only the first filter that rejects a node. The table has every filter that applies to the
+pod, as of the scheduler's last attempt.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Turns the members' ServiceExports into a ServiceImport, a derived Service and EndpointSlices in each member.
 
+An export's `exportedLabels` and `exportedAnnotations` go to the ServiceImports.
+
 Source: KEP-1645; kubernetes-sigs/mcs-api, pkg/apis/v1alpha1/serviceimport.go.
 """
 

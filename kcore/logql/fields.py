@@ -1,6 +1,9 @@
 """Extracts from a log line its text without colours, its level, and the keys of JSON or logfmt.
 
 The dashboard imports `RULE` for the lines that it streams, so its patterns must also be valid in JavaScript.
+
+The level comes from a klog header. Otherwise it comes from a field `level`, `levelname`, `lvl` or `severity`, which may
+hold one of pino's numbers, and last from a word near the start of the line.
 """
 
 from __future__ import annotations

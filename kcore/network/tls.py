@@ -3,6 +3,8 @@
 OpenSSL cannot make a context in use forget an authority. So a change makes a new context: a listening socket gets it at
 the next handshake, where the server-name callback may exchange contexts; a client calls `client()` each time.
 Session tickets are off: a resumed session would skip verification against the changed files.
+
+While only half of a key pair has been replaced, the old pair stays in use.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The supervisor says when each component starts and stops, as it does with processes. Each component keeps its own log,
 sockets and files, so a data directory is the same in both modes.
+
+The supervisor, the holder of pod networks and the ingress proxy remain separate processes. The most detailed log level
+of any component applies to all, and `logs/components.log` has the lines that belong to none. The `process_*` metrics
+and the limit of open files are those of the whole process, and the store gets no higher priority.
 """
 
 from __future__ import annotations

@@ -1,4 +1,15 @@
-"""`kctl machines`: the overview as a table with warnings, or as JSON for monitoring."""
+"""`kctl machines`: the overview as a table with warnings, or as JSON for monitoring.
+
+The JSON has these fields:
+
+- `serving` says whether an API server answers.
+- `mayFail` is the number of further servers that may fail, or -1 without a majority.
+- `summary` and `warnings` are the sentences below the table.
+- `backup` has `ageSeconds` and `file` of this server's last backup, and the `error` of the last scheduled one.
+- `machines` has the table's columns, the store member's `alarms` and the node's `conditions`. `certificateExpires`
+  concerns a server's API server or an agent's node agent. `clockOffsetSeconds` says how far the machine's clock is
+  ahead of this server's, to about a second.
+"""
 
 from __future__ import annotations
 

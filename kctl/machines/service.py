@@ -1,4 +1,8 @@
-"""A systemd unit for a machine. Sources: systemd.service(5), systemd.exec(5), systemd.kill(5), systemd.syntax(7)."""
+"""A systemd unit for a machine. Sources: systemd.service(5), systemd.exec(5), systemd.kill(5), systemd.syntax(7).
+
+A system unit runs as the owner of the data directory. Variables may hold passwords, so they go into `kubeling.env`
+beside the unit, with the mode 0600, and `--print` leaves them out.
+"""
 
 from __future__ import annotations
 

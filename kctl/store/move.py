@@ -2,6 +2,9 @@
 
 Saving the layout is the one step that switches. However this process ends, the supervisor then starts the API servers
 with the store that the saved layout names. The old objects are never changed or deleted.
+
+The target must have no objects of another cluster. After the copy both stores are read again. A difference, a write by
+another program, or an API server that was started by hand cancels the move.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 A target must have existed, and a built-in kind must be able to have the condition. Everything else may still appear
 later, so it is checked at the end of the test.
+
+A custom resource can have the fields and `enum` values of its schema. Without an `enum`, it can have conventional
+conditions such as Ready, Failed and Degraded. In `faults.add` and `image`, only a name that resembles another one
+fails.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The rules of an HTTPRoute or GRPCRoute as entries of a routing table."""
+"""The rules of an HTTPRoute or GRPCRoute as entries of a routing table.
+
+An invalid rule or match answers 500 for all requests that it may mean, so that they reach no more open rule.
+"""
 
 from __future__ import annotations
 

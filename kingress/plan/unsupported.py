@@ -1,5 +1,10 @@
 """The parts of Gateway API that the proxy does not implement. Their objects say so in their status.
 
+- TLSRoute, TCPRoute, UDPRoute, their listeners, and ListenerSet with its routes are not accepted.
+- BackendTLSPolicy is not accepted. A route answers 500 instead of reaching its Service without verification.
+- With a Gateway's `tls.frontend`, its HTTPS listeners are not accepted. With `tls.backend`, ResolvedRefs is false.
+- `tls.options`, `retry` and `sessionPersistence` are ignored, and the message of Accepted names them.
+
 Source: kubernetes-sigs/gateway-api, apis/v1/{listenerset,policy}_types.go, for the conditions and their reasons.
 """
 

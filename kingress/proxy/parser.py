@@ -2,6 +2,9 @@
 
 A callback for each header would cost as much as the rest of this module. So llhttp gets a head as one piece, and the
 lines that it has accepted are passed on as bytes, without those that the proxy needs itself.
+
+Any method passes, such as Vault's `LIST`, and so do bytes above 127 in the target. A standard method must be in upper
+case.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """One simulator process. Its nodes share one client, one watch of Nodes and one watch of Pods.
 
 It keeps nothing on disk: after a restart it continues from the objects in the API.
+
+It is the user `kubeling:node-simulator`, which may write only what belongs to simulated nodes. It watches its pods with
+the field selector `kubeling.dev/simulator=N`.
 """
 
 from __future__ import annotations

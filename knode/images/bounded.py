@@ -1,6 +1,9 @@
 """Runs a command of a build with the capabilities of the container that caused it, and without the agent's settings.
 
 Arguments: the numbers of the capabilities, separated by commas, or `all`; then the command.
+
+The build has the agent's user, files and network, so `readOnlyRootFilesystem` does not apply. An agent that is root
+does not build for another `runAsUser`, so an error of pip quotes only files that the container may read.
 """
 
 from __future__ import annotations

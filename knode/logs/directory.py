@@ -4,6 +4,10 @@
     containers/POD_NAMESPACE_CONTAINER-ID.log         a link to that file below /var/log/pods
 
 Source: pkg/kubelet/kuberuntime/{helpers,legacy}.go.
+
+In the default mode, a pod that mounts `/var/log` gets the machine's if that has both folders. The agent creates them
+for a writable mount, if it may. Otherwise the pod sees the machine's entries as of its container's start, and files
+that it adds go to `log` in the node's data directory.
 """
 
 from __future__ import annotations

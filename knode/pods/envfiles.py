@@ -1,6 +1,9 @@
 """The files of `fileKeyRef`: lines of `NAME='value'` in an emptyDir. Source: pkg/kubelet/util/env/env_util.go.
 
 A container has written them, so links are resolved inside the volume, and no error quotes their text.
+
+The single quotes are required. The text between them is literal, and may span lines. As in the kubelet, an empty value
+counts as missing, and `optional` excuses a missing key but not a missing file.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 What would not fit even on the empty node is Infeasible; what does not fit beside the other pods is Deferred, and
 judged again whenever one of them leaves or shrinks. Source: pkg/kubelet/allocation/allocation_manager.go,
 pkg/kubelet/events/resize.go, KEP-1287.
+
+Waiting resizes get free room by priority, then by QoS class, then by age. A memory limit is lowered only while the
+usage is below it. Until then PodResizeInProgress has the reason Error.
 """
 
 from __future__ import annotations

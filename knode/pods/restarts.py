@@ -3,6 +3,9 @@
 A rule with the action RestartAllContainers begins a new round of the pod. Each attempt records its round, and one of an
 earlier round is outdated: it is stopped, and its container starts as if it had never run. So the records alone tell a
 new agent how far such a restart has come. Source: kuberuntime_manager.go computePodActions, KEP-5307, KEP-5532.
+
+A new round keeps the pod's sandbox, address and volumes. The other containers get their stop signal and two seconds,
+without preStop hooks.
 """
 
 from __future__ import annotations

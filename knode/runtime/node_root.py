@@ -3,6 +3,9 @@
 Its files lie in the agent's data directory. Its mounts exist only in a namespace (`knode.runtime.shim.node_root`) that
 the agent cannot enter, so forks of the zygote open paths for it. They resolve every link inside the root.
 The namespace is made when the first pod needs it.
+
+It has its own /etc/machine-id, which is the `machineID` of its Node. /sys is the machine's, so /sys/class/net lists the
+machine's interfaces. The machine's programs are there for `kubectl debug node/NAME` and `chroot /host`.
 """
 
 from __future__ import annotations

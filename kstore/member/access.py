@@ -3,6 +3,8 @@
 A native client's user is its certificate's common name. A member that dials a peer sends a secret in its hello, and
 gives the secret's hash to anyone who asks. The peer checks the secret by dialling that member's configured address and
 asking for the hash. So only the process that listens at that address can act as the member.
+
+A member that has missed a join refuses the newcomer until it has caught up, or until its `--peers` names the newcomer.
 """
 
 from __future__ import annotations

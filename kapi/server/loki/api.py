@@ -1,4 +1,8 @@
-"""The endpoints under `/loki/api/v1/`."""
+"""The endpoints under `/loki/api/v1/`.
+
+The server stores no line. It sends a query, with the user's rights, to the nodes and merges their answers. If no node
+answers, the status is 503. Errors are Status objects.
+"""
 
 from __future__ import annotations
 

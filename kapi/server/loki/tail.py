@@ -2,6 +2,8 @@
 
 Each node is polled with the positions of its last answer, and it answers when it has new lines. A restart of an agent
 therefore loses and repeats nothing, and a slow client needs no buffer.
+
+Without an upgrade to WebSocket, each message is one line of JSON. A tail that fails sends a last message with `error`.
 """
 
 from __future__ import annotations

@@ -1,5 +1,8 @@
 """Gives local volumes the VolumeAttributesClass that their claims name. A directory has no setting that it changes.
 
+A class for this driver applies at once. While the class does not exist, `modifyVolumeStatus` is Pending. For a class of
+another driver it is Infeasible.
+
 Source of the status and of event reasons: external-resizer pkg/modifycontroller, external-provisioner.
 """
 

@@ -2,6 +2,9 @@
 
 Upstream runs `rm -rf` in a pod on any node (pkg/volume/plugins.go). Here agents do it, on each machine where a pod has
 used the claim.
+
+If no pod is known to have used the volume, it must fit exactly one machine. Otherwise it stays Released, with an Event.
+An agent refuses a directory that contains its home, its data directory or its volume store.
 """
 
 from __future__ import annotations

@@ -1,5 +1,8 @@
 """The `plugins` of a profile: which plugins run at each extension point, in which order and with which weight.
 
+A plugin's `preFilter` and `preScore` steps run exactly when its `filter` and `score` do. So do the `preEnqueue`,
+`reserve` and `preBind` steps of DynamicResources.
+
 Source: pkg/scheduler/apis/config/v1/default_plugins.go; framework/runtime/framework.go expandMultiPointPlugins.
 """
 

@@ -1,4 +1,13 @@
-"""DynamicResources: a pod runs where its allocated claims are, and where devices for its other claims are free."""
+"""DynamicResources: a pod runs where its allocated claims are, and where devices for its other claims are free.
+
+1. A pod is not tried until all its claims exist. It has no condition and no Event meanwhile.
+2. `kcore.allocator` searches each node. It tries pools by name, and those with binding conditions last.
+3. From 1.35, nodes that can serve an earlier alternative of a `firstAvailable` score higher.
+4. `kcontrol.scheduler.reserver` writes the allocation, and waits for binding conditions up to `bindingTimeout`.
+
+If an attempt ends before it has seen all nodes, the next one goes on with the others. If an allocated claim keeps the
+pod from every node, and no other pod uses it, the claim is deallocated and the pod is tried again.
+"""
 
 from __future__ import annotations
 

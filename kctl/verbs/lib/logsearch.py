@@ -1,4 +1,8 @@
-"""`kctl logs --search`: the command line as a LogQL query, and the lines that the log store returns for it."""
+"""`kctl logs --search`: the command line as a LogQL query, and the lines that the log store returns for it.
+
+Context costs up to two requests for each match, and `--tail` counts only the matches. With `-f`, a match is followed
+only by the lines that were already written.
+"""
 
 from __future__ import annotations
 

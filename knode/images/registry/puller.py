@@ -1,4 +1,8 @@
-"""Pulls an image: tries each mirror and login until one has given the manifest and all layers."""
+"""Pulls an image: tries each mirror and login until one has given the manifest and all layers.
+
+An image without an index is pulled whatever processor it names, as in containerd. If its programs do not fit, they fail
+with `exec format error`. Nothing is downloaded for a tag that has not moved.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Kernel routes to the nodes that use the same mode as this one. All other nodes are reached by the carrier."""
+"""Kernel routes to the nodes that use the same mode as this one. All other nodes are reached by the carrier.
+
+The carrier also takes the traffic of a node without root and of two nodes on one machine. With `routes` it takes that
+between machines of different subnets too.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 Without root, such a container gets a file in the place of each. Its write succeeds and changes nothing. If the machine
 does not have the value, the start of each later container of the pod names the command that sets it.
+
+Only the sysctls listed here are covered, and only in init containers. Any other write fails without root.
 """
 
 from __future__ import annotations

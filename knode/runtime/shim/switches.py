@@ -4,6 +4,9 @@ A thread that changes its ids is traced from that call on. The shim keeps the id
 into the results of its calls. As soon as the change is final, the shim has the thread enter a user namespace with these
 ids (`users`) and stops tracing: from then on the kernel gives the right answers at no cost. The kernel lets only a
 process with one thread do that, so one with several, such as gosu, is traced until its next exec.
+
+The shim cannot trace a process under a debugger, with `kernel.yama.ptrace_scope=3`, or where a sandbox around the agent
+uses seccomp notifications itself. The pod then gets the warning UserNotSwitched.
 """
 
 from __future__ import annotations
