@@ -145,7 +145,7 @@ def start(s):
     for machine in [s.launch(role, s.tokens[role]) for role in ('server', 'agent', 'agent')]:
         s.ready(machine)
     head, *rows, _, verdict = s.type('kctl machines').splitlines()
-    assert head in s.page
+    assert head.split() in [line.split() for line in s.page.splitlines()], head
     assert f'\n{verdict}\n' in s.page
     assert Counter(row.split()[2] for row in rows) == {'leader': 1, 'follower': 2, '-': 2}
     assert s.type('kubectl').count('control-plane') == 3
