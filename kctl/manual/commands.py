@@ -17,11 +17,14 @@ SAME_AS_ANOTHER = {'kctl cluster restart'}
 
 def commands(parent: click.Context) -> Iterator[click.Context]:
     """All commands below a group, each before its subcommands."""
-    if isinstance(group := parent.command, click.Group):
-        for name in group.list_commands(parent):
-            if command := group.get_command(parent, name):
-                yield (ctx := click.Context(command, parent, name))
-                yield from commands(ctx)
+    group = parent.command
+    if not isinstance(group, click.Group):
+        return
+    for name in group.list_commands(parent):
+        if command := group.get_command(parent, name):
+            ctx = click.Context(command, parent, name)
+            yield ctx
+            yield from commands(ctx)
 
 
 def options(ctx: click.Context) -> dict[str, click.Option]:
@@ -30,6 +33,7 @@ def options(ctx: click.Context) -> dict[str, click.Option]:
 
 
 def row(ctx: click.Context, option: click.Option) -> str:
+    """An option's row of a Markdown table."""
     names, meaning = option.get_help_record(ctx) or ('', '')
     meaning = re.sub(r'[<*]', r'\\\g<0>', ' '.join(meaning.split()))
     return '| {} | {} |'.format(*(cell.replace('|', r'\|') for cell in (f'`{names}`', meaning)))
@@ -52,10 +56,12 @@ def shared_rows(every: list[click.Context]) -> list[str]:
 
 def section(ctx: click.Context, shared: list[str], connection: list[str]) -> Iterator[str]:
     """A command with its own options, and the names of the shared ones."""
-    path, found = ctx.command_path, options(ctx)
+    path = ctx.command_path
+    found = options(ctx)
     arguments = ' '.join(piece for p in ctx.command.params if p.name != 'args' for piece in p.get_usage_pieces(ctx))
     yield f'{"#" * len(path.split())} {path}\n'
-    yield f'Arguments: `{arguments}`. ' * bool(arguments) + f'{inspect.cleandoc(ctx.command.help or "")}\n'
+    description = inspect.cleandoc(ctx.command.help or '')
+    yield f'Arguments: `{arguments}`. {description}\n' if arguments else f'{description}\n'
     if path in SAME_AS_ANOTHER:
         return
     if own := [line for line in found if line not in shared]:
@@ -66,6 +72,7 @@ def section(ctx: click.Context, shared: list[str], connection: list[str]) -> Ite
 
 
 def reference(kctl: click.Command) -> str:
+    """The Markdown of an index, a section for each command, and the shared options."""
     root = click.Context(kctl, info_name='kctl')
     every = list(commands(root))
     shared = shared_rows(every)

@@ -23,6 +23,7 @@ TITLES: dict[Role, str] = {
 
 
 def default(field: FieldInfo) -> str:
+    """A setting's default as a cell of the table, in the form that its flag takes."""
     if field.is_required():
         return 'required'
     match value := field.get_default(call_default_factory=True):
@@ -38,6 +39,7 @@ def default(field: FieldInfo) -> str:
 
 
 def meaning(field: FieldInfo) -> str:
+    """A setting's description as a cell of the table, with its choices."""
     text = re.sub(r'[|<*]', r'\\\g<0>', field.description or '')
     if get_origin(field.annotation) is Literal:
         text += f' One of {", ".join(f"`{value}`" for value in get_args(field.annotation))}.'
@@ -66,5 +68,6 @@ def etcd_section() -> Iterator[str]:
 
 
 def reference() -> str:
+    """The Markdown of one table for each component."""
     sections = (line for role, title in TITLES.items() for line in section(title, ENTRIES[role]))
     return '\n'.join([*sections, *etcd_section()])

@@ -11,6 +11,7 @@ from kcore.tasks import BadSetting
 
 
 def state(name: str, minor: int) -> str:
+    """A gate's default in a release, in bold if a user can change it."""
     is_open = gates_of(f'1.{minor}').is_open(name)
     word = 'on' if is_open else 'off'
     try:
@@ -47,4 +48,5 @@ def tables() -> Iterator[str]:
 
 
 def reference() -> str:
+    """The Markdown of the gates, and of the changes without a gate."""
     return '\n'.join(tables())

@@ -30,11 +30,16 @@ def _markdown_files(folder: Traversable, prefix: str = '') -> Iterator[str]:
             yield prefix + entry.name
 
 
+def _topic(path: str) -> str:
+    """The topic of a page. The README of a folder has the folder's name."""
+    return RENAMED.get(path) or path.removeprefix('docs/').removesuffix('.md').removesuffix('/README')
+
+
 @cache
 def topics() -> dict[str, str]:
     """The path of each page in the repository, by its topic."""
     paths = sorted(_markdown_files(resources.files('kctl.manual')))
-    return {RENAMED.get(path, path.removeprefix('docs/').removesuffix('.md')): path for path in paths}
+    return {_topic(path): path for path in paths}
 
 
 def read(topic: str, kctl: click.Command) -> str:

@@ -37,7 +37,7 @@ def command(ctx: click.Context, words: tuple[str, ...]) -> None:
     if anchor:
         _show(pages.section(text, anchor), topic, usage='')
     elif topic in _verbs(root):
-        _show(text, topic, usage=_usage(root, words) + '\n\n')
+        _show(text, topic, usage=_usage(root, (topic,)) + '\n\n')
     else:
         _show(text, topic, usage='')
 

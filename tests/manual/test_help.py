@@ -61,6 +61,14 @@ def test_a_section_ends_at_the_next_heading_of_its_level() -> None:
     assert pages.section(text, 'two') == '## Two\nlast\n'
 
 
+def test_the_name_of_a_folder_shows_its_index(kctl: Kctl) -> None:
+    assert kctl('help', 'evidence').partition('\n')[0] == '# Evidence'
+
+
+def test_an_empty_section_means_the_whole_topic(kctl: Kctl) -> None:
+    assert kctl('help', 'backup#') == kctl('help', 'backup')
+
+
 def test_a_section_is_shown_alone(kctl: Kctl) -> None:
     assert kctl('help', 'upgrade#the-way-back').startswith('## The way back\n')
 
