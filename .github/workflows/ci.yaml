@@ -26,6 +26,7 @@ jobs:
     container:
       image: debian:12
       options: --privileged --init
+      volumes: [/tmp]  # the container's own files are on overlayfs, where nodes cannot unpack images
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git procps python3-venv
       - run: sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
