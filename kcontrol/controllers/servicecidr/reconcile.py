@@ -1,7 +1,7 @@
 """The ServiceCIDR controller: the condition Ready, and the finalizer that keeps a range for its Services.
 
-Reserved are the pods' range, link-local and multicast addresses, and all of 127.0.0.0/8 but 127.1.0.0 to 127.63.255.255
-and 127.96.0.0/11. A deleted range stays until its Services are gone or another range covers them.
+A deleted range stays until its Services are gone or another range covers them. `kcore.contracts.serviceranges` lists
+the addresses that are reserved.
 
 Source: pkg/controller/servicecidrs. Differs: it reads the Services, which are cached anyway, instead of their
 IPAddresses. A range that overlaps reserved addresses does not become ready.
