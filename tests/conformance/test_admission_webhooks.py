@@ -347,7 +347,8 @@ async def test_valid_match_conditions_are_stored_and_invalid_ones_refused(api, h
     assert (await api.put(f'{path}/w', held)).json['webhooks'][0]['matchConditions'] == two
     bad = [{'name': 'bad', 'expression': '... [] bad expression'}]
     refusal = await api.post(path, webhooks(f'{hook.base}/allow', rule('configmaps'), name='x', matchConditions=bad))
-    assert (refusal.status, 'compilation failed' in refusal.json['message']) == (422, True)
+    assert refusal.status == 422, refusal.json
+    assert 'compilation failed' in refusal.json['message']
 
 
 @conformance(f"{SUITE} should mutate everything except 'skip-me' configmaps")

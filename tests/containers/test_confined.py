@@ -58,4 +58,5 @@ async def test_stand_in_images_serve_without_seeing_the_files_of_the_machine(pod
     assert await proxied('https:tls:443') == (200, 'secure')
     assert await proxied('https:tls:443', Connection='Upgrade', Upgrade='websocket') == (101, '')
     status, text = await proxied('site:81')
-    assert (status, 'connection refused' in text) == (503, True)
+    assert status == 503, text
+    assert 'connection refused' in text

@@ -148,7 +148,8 @@ async def test_a_pod_shares_the_machines_namespaces_when_it_asks_for_them(pods):
     script = '; '.join(f'readlink /proc/self/ns/{kind}' for kind in kinds)
     ours = [os.readlink(f'/proc/self/ns/{kind}') for kind in kinds]
     network, *others = await pods.script(script, hostNetwork=True, hostPID=True, hostIPC=True)
-    assert (network != ours[0], others) == (pods.machine.is_private, ours[1:])
+    assert (network != ours[0]) == pods.machine.is_private
+    assert others == ours[1:]
     assert len({*await pods.script(script, 'q'), *ours}) == 6
 
 

@@ -93,7 +93,8 @@ async def test_the_stand_in_of_nginx_serves_a_directory_of_its_own_at_the_usual_
     )
     script = f"echo mine > /usr/share/nginx/html/{name}; for p in / /{name}; do {sys.executable} -ISc '{get}' $p; done"
     found = pods.sh('web', script).splitlines()
-    assert ('<h1>Welcome to nginx!</h1>' in found, found[-1]) == (True, 'mine')
+    assert '<h1>Welcome to nginx!</h1>' in found
+    assert found[-1] == 'mine'
     assert not os.path.exists(f'/usr/share/nginx/html/{name}')
 
 

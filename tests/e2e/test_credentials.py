@@ -40,7 +40,8 @@ def test_the_store_accepts_only_clients_with_its_own_certificates(cluster: Local
     assert ask('kube-apiserver-store-client')[0] == 0
     with ThreadPoolExecutor() as pool:  # each asks until its time is up
         for code, said in pool.map(ask, ('node-1', 'admin')):  # good certificates, of the cluster's other authority
-            assert (code, 'does not believe our certificate' in said) == (1, True), said
+            assert code == 1, said
+            assert 'does not believe our certificate' in said, said
     assert cluster.run(sys.executable, '-m', 'kstore', 'status', *endpoint, check=False).returncode == 1
 
 
@@ -105,7 +106,8 @@ def test_a_machine_joins_with_a_token_and_runs_pods_with_credentials_of_its_own(
     assert node['metadata']['annotations']['dns.kubeling.dev/address'].endswith(':10053')
     cluster.kctl('delete', 'pod', 'on-worker')
     config = load(worker / 'kubeconfig', Env.real())
-    assert (config.token, config.client_key is not None) == ('', True)
+    assert config.token == ''
+    assert config.client_key is not None
     told = cluster.kctl('--kubeconfig', str(worker / 'kubeconfig'), 'get', 'secrets', check=False).stderr
     assert 'User "system:node:worker"' in told
 
@@ -122,7 +124,8 @@ def test_a_join_fails_without_a_token_or_with_that_of_another_cluster(cluster: L
         program = ('env', f'KUBELING_JOIN_TOKEN={variable}', sys.executable, '-m', 'kctl', 'agent')
         where = ('--server', server, '--name', 'w', '--data-dir', str(tmp_path / 'w'))
         refused = cluster.run(*program, *where, *flags, check=False)
-        assert (refused.returncode, why in refused.stderr) == (1, True), refused.stderr
+        assert refused.returncode == 1, refused.stderr
+        assert why in refused.stderr, refused.stderr
 
 
 async def test_keys_and_authorities_rotate_under_traffic_and_no_component_restarts(
@@ -244,7 +247,9 @@ async def test_a_joined_node_renews_its_certificates_by_itself_and_follows_a_new
     second = shown()
     assert all(a.serial_number != b.serial_number for a, b in zip(first, second, strict=True))
     later.by = second[0].not_valid_after_utc - real.clock.wall() - timedelta(seconds=100)
-    assert (node.good(), node.pause_s() < 6) == (True, True)  # refused until now, it asks more often
+    # refused until now, it asks more often
+    assert node.good() is True
+    assert node.pause_s() < 6
     later.by += timedelta(seconds=101)
     assert not node.good()
     later.by = timedelta(0)

@@ -283,7 +283,9 @@ def remove(s):
 def recover(s):
     s.km2.kill()
     head, reason, *advice = s.type('kctl machines', check=False).split('\n\n')[1].splitlines()[:5]
-    assert (head in s.page, '10.99.0.2:6461' in reason, '\n'.join(advice) in s.page) == (True, True, True)
+    assert head in s.page
+    assert '10.99.0.2:6461' in reason
+    assert '\n'.join(advice) in s.page
     s.type('down')
     s.ready(s.launch('--recover'))
     assert not s.writer.lost(s.km1)
@@ -454,5 +456,7 @@ def test_each_failed_join_is_explained_in_one_sentence(tmp_path):
 
         with ThreadPoolExecutor(2) as pool:
             for done, expected in zip(pool.map(attempt, range(len(cases)), cases), cases.values(), strict=True):
-                assert (done.returncode, done.stderr.count('\n'), expected in done.stderr) == (1, 1, True), done.stderr
+                assert done.returncode == 1, done.stderr
+                assert done.stderr.count('\n') == 1, done.stderr
+                assert expected in done.stderr, done.stderr
         assert not list(km2.home.glob('*/cluster.json'))

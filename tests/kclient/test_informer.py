@@ -69,7 +69,8 @@ async def test_a_stream_without_an_end_bookmark_falls_back_to_a_paged_list(api, 
     informer = Informer(client, CONFIGMAPS)
     task = asyncio.ensure_future(informer.run())
     await informer.synced()
-    assert (informer.store.get('default/a') is not None, api.lists) == (True, 1)
+    assert informer.store.get('default/a') is not None
+    assert api.lists == 1
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
 

@@ -77,7 +77,8 @@ async def test_a_pulled_image_has_the_settings_that_a_container_needs(open_image
     assert again.find(parse(image.id)).layers == image.layers
     assert again.find(parse(f'{served.address}/app:2')) is None
     [listed] = ImageStore(Env.real(), again.place.root / 'own', registry=again, sources=('registry',)).listed()
-    assert (listed['names'], listed['sizeBytes'] > 500_000) == ([image.id, f'{served.address}/app:1'], True)
+    assert listed['names'] == [image.id, f'{served.address}/app:1']
+    assert listed['sizeBytes'] > 500_000
 
 
 async def test_a_tag_moves_to_the_image_that_was_pulled_last(open_images, served):

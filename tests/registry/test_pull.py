@@ -196,7 +196,8 @@ async def test_a_token_service_gets_each_scope_and_may_redirect_without_passing_
         await node.pull(f'{served.address}/app:1', ring(served))
     (path, asked), [(_, followed)] = served.requests[1], other.requests
     assert URL(path).query.getall('scope') == ['repository:a:pull', 'repository:b:pull']
-    assert ('Authorization' in asked, 'Authorization' in followed) == (True, False)
+    assert 'Authorization' in asked
+    assert 'Authorization' not in followed
 
 
 async def test_a_layer_that_a_mirror_lacks_comes_from_the_registry(tmp_path, served):

@@ -104,7 +104,8 @@ async def test_a_failing_mutation_refuses_the_write_unless_its_failure_policy_is
     await install(api, 'bad', mutation, resource='pods')
     pod = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
     refused = await api.post(f'{CORE}/pods', pod)
-    assert (refused.status, why in refused.json['message']) == (422, True), refused.text
+    assert refused.status == 422, refused.text
+    assert why in refused.json['message'], refused.text
     await api.patch(f'{GROUP}/mutatingadmissionpolicies/bad', {'spec': {'failurePolicy': 'Ignore'}})
     made = await api.post(f'{CORE}/pods', pod)
     assert made.status == 201, made.text
@@ -131,4 +132,5 @@ async def test_a_policy_without_mutations_or_with_a_broken_one_is_not_accepted(a
                              ([apply('Object{}')], 'spec.reinvocationPolicy: Required')):  # fmt: skip
         body = {'metadata': {'name': 'x'}, 'spec': {'matchConstraints': match, 'mutations': mutations}}
         refused = await api.post(path, body)
-        assert (refused.status, field in refused.text) == (422, True), refused.text
+        assert refused.status == 422, refused.text
+        assert field in refused.text, refused.text

@@ -165,7 +165,8 @@ async def test_a_later_version_of_the_standards_asks_for_more(api: Any, missing:
         if minor >= 0:
             await label(api, **{'enforce': 'restricted', 'enforce-version': f'v1.{minor}'})
             made = await api.post(f'{CORE}/pods?dryRun=All', pod(security=security))
-            assert (made.status == 403, reason in made.text) == (minor >= since, minor >= since), (minor, made.text)
+            assert (made.status == 403) == (minor >= since), (minor, made.text)
+            assert (reason in made.text) == (minor >= since), (minor, made.text)
 
 
 async def test_a_tightened_namespace_names_the_pods_that_would_be_refused(api: Any) -> None:
@@ -184,7 +185,8 @@ async def test_a_tightened_namespace_names_the_pods_that_would_be_refused(api: A
         assert 'Warning' not in (await api.patch(path, {'metadata': {'labels': labels}})).headers
     for bad in ('v1', 'newest', 'v1.01', 'v2.0'):
         refused = await api.patch(path, {'metadata': {'labels': {f'{key}-version': bad}}})
-        assert (refused.status, 'must be "latest" or "v1.x"' in refused.json['message']) == (422, True)
+        assert refused.status == 422, refused.json
+        assert 'must be "latest" or "v1.x"' in refused.json['message']
 
 
 async def test_limit_ranges_fill_in_defaults_and_enforce_bounds(api: Any) -> None:
@@ -385,10 +387,8 @@ async def test_a_certificate_request_records_its_requester_and_approval_needs_pe
     assert 'user not permitted to approve requests with signerName' in refused.json['message']
     forged = {'status': {'conditions': [approved], 'certificate': 'Zm9yZ2Vk'}}
     done = (await api.patch(f'{requests}/c/approval', forged)).json['status']
-    assert (done.keys(), done['conditions'][0].keys() >= {'lastUpdateTime', 'lastTransitionTime'}) == (
-        {'conditions'},
-        True,
-    )
+    assert done.keys() == {'conditions'}
+    assert done['conditions'][0].keys() >= {'lastUpdateTime', 'lastTransitionTime'}
     unsure = {'status': {'conditions': [{**approved, 'status': 'Unknown'}]}}
     assert 'supported values: \\"True\\"' in (await api.patch(f'{requests}/c/approval', unsure)).text
     assert (await api.patch(f'{requests}/c/approval', {'status': {'conditions': []}})).status == 422

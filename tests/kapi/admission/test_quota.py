@@ -170,4 +170,5 @@ async def test_quota_scopes_must_be_compatible_with_each_other_and_with_the_limi
     spec = {'hard': {hard: '1'}, 'scopes': scopes, 'scopeSelector': {'matchExpressions': wanted}}
     body = {'metadata': {'name': 'scoped'}, 'spec': spec}
     made = await api.post('/api/v1/namespaces/default/resourcequotas?dryRun=All', body)
-    assert (made.status, why in made.text) == (422 if why else 201, True), made.text
+    assert made.status == (422 if why else 201), made.text
+    assert why in made.text, made.text

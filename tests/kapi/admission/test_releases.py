@@ -179,7 +179,9 @@ async def test_statusz_and_flagz_are_text_or_objects(api: Any) -> None:
     assert '\nanonymous-auth=true\n' in (await api.get('/flagz')).text
     accept = {'Accept': 'application/json;g=config.k8s.io;v=v1beta1;as=Statusz'}
     status = (await api.get('/statusz', headers=accept)).json
-    assert (status['kind'], status['emulationVersion'], '/flagz' in status['paths']) == ('Statusz', '1.37', True)
+    assert status['kind'] == 'Statusz'
+    assert status['emulationVersion'] == '1.37'
+    assert '/flagz' in status['paths']
     assert (await api.get('/flagz', headers=accept)).status == 406
 
 
@@ -192,7 +194,8 @@ async def test_quotas_and_limit_ranges_count_the_resources_of_the_whole_pod(api:
     pods = [pod(f'p{n}', resources={'limits': {'cpu': cpu}}) for n, cpu in enumerate('322')]
     large, first, second = [await api.post(f'{CORE}/pods', body) for body in pods]
     assert 'maximum cpu usage per Pod is 2, but limit is 3' in large.text
-    assert (first.status, 'exceeded quota' in second.text) == (201, True)
+    assert first.status == 201
+    assert 'exceeded quota' in second.text
 
 
 async def test_a_quota_counts_the_claims_that_are_moved_to_its_attributes_class(api: Any) -> None:

@@ -46,7 +46,8 @@ async def test_baseline_refuses_host_programs_and_the_host_network(api: Any) -> 
     await api.get(CORE)
     for image in (*PROGRAMS, HELLO):
         for answer in await attempts(api, image):
-            assert (answer.status, 'programs of the machine' in answer.text) == (403, True)
+            assert answer.status == 403, answer.text
+            assert 'programs of the machine' in answer.text
     assert 'programs of the machine' in await warning_of_a_deployment(api)
     for network, status in (('host', 403), ('own', 200)):
         assert (
@@ -60,7 +61,8 @@ async def test_a_cluster_can_refuse_programs_of_the_machine_in_every_namespace(s
         await api.post(f'{CORE}/pods', pod('plain'))
         for image in PROGRAMS:
             for answer in await attempts(api, image):
-                assert (answer.status, '--machine-programs refuse' in answer.text) == (403, True)
+                assert answer.status == 403, answer.text
+                assert '--machine-programs refuse' in answer.text
         assert all(answer.status < 300 for answer in await attempts(api, HELLO))
         assert '--machine-programs refuse' in await warning_of_a_deployment(api)
 
@@ -106,6 +108,7 @@ async def test_streams_need_the_verb_create_also_over_websocket(world: Any, api:
     paths = [f'{CORE}/pods/p/{stream}' for stream in ('exec', 'attach', 'portforward')]
     for path in (*paths, '/api/v1/nodes/n/proxy/exec/default/p/c'):
         refused = await reader.get(path, headers=websocket)
-        assert (refused.status, 'cannot create resource' in refused.text) == (403, True)
+        assert refused.status == 403, refused.text
+        assert 'cannot create resource' in refused.text
         assert (await creator.get(path, headers=websocket)).status == 404
     assert (await reader.get('/api/v1/nodes/n/proxy/metrics')).status == 404

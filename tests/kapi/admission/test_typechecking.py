@@ -137,4 +137,5 @@ async def test_an_expression_that_is_wrong_for_every_kind_makes_the_policy_inval
 async def test_a_message_cannot_ask_the_authorizer(api: Any) -> None:
     rule = {'expression': 'true', 'messageExpression': "authorizer.path('/x').check('get').reason()"}
     refused = await api.post(GROUP, policy(validations=[rule]))
-    assert (refused.status, "undeclared reference to 'authorizer'" in refused.text) == (422, True)
+    assert refused.status == 422, refused.text
+    assert "undeclared reference to 'authorizer'" in refused.text

@@ -303,7 +303,8 @@ async def test_a_policy_handles_errors_as_upstream_does(
 ) -> None:
     await enforce(api, policy(validations=[{'expression': source} for source in sources], **more), binding(action))
     answer = await api.post(f'{CORE}/configmaps', configmap())
-    assert (answer.status, outcome[1] in answer.text + answer.headers.get('Warning', '')) == (outcome[0], True)
+    assert answer.status == outcome[0]
+    assert outcome[1] in answer.text + answer.headers.get('Warning', '')
 
 
 async def test_an_expression_that_fails_follows_the_failure_policy(api: Any) -> None:
@@ -379,7 +380,8 @@ async def test_a_webhooks_patch_on_a_deletion_is_refused(api: Any, authority: An
     hook.answer = lambda _: patch({'op': 'add', 'path': '/data/x', 'value': 'y'})
     await install(api, 'mutating', configuration(authority, hook.port))
     refused = await api.delete(f'{CORE}/configmaps/c?propagationPolicy=Foreground&gracePeriodSeconds=3')
-    assert (refused.status, 'not supported for this operation' in refused.json['message']) == (500, True)
+    assert refused.status == 500, refused.json
+    assert 'not supported for this operation' in refused.json['message']
     assert hook.seen[0]['options'] == {
         'kind': 'DeleteOptions', 'apiVersion': 'meta.k8s.io/v1', 'propagationPolicy': 'Foreground',
         'gracePeriodSeconds': 3,
@@ -437,7 +439,8 @@ async def test_a_webhook_sees_the_options_of_a_connect_request_and_its_warnings_
     rule = {**EVERYTHING, 'operations': ['CONNECT']}
     await install(api, 'validating', configuration(authority, hook.port, rules=[rule]))
     refused = await api.get(f'{CORE}/{path}', headers={'Upgrade': 'SPDY/3.1', 'Connection': 'Upgrade'})
-    assert (refused.status, 'mind the gap' in refused.headers['Warning']) == (400, True)
+    assert refused.status == 400, refused.headers
+    assert 'mind the gap' in refused.headers['Warning']
     request = hook.seen[0]
     assert (request['kind'], request['operation']) == ({'group': '', 'version': 'v1', 'kind': kind}, 'CONNECT')
     assert request['object'] == {'apiVersion': 'v1', 'kind': kind, **options}

@@ -85,7 +85,9 @@ async def test_bodies_are_kept_as_the_level_says_without_managed_fields(serve: A
     }  # fmt: skip
     assert not {'requestObject', 'responseObject'} & large.keys()
     assert large['annotations']['audit.k8s.io/truncated'] == 'true'
-    assert (wrong['level'], 'requestObject' in wrong, 'responseObject' in wrong) == ('Request', True, False)
+    assert wrong['level'] == 'Request'
+    assert 'requestObject' in wrong
+    assert 'responseObject' not in wrong
 
 
 async def test_a_body_of_any_shape_yields_one_audit_line_of_bounded_size(serve: Any, tmp_path: Path) -> None:

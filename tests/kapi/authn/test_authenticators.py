@@ -226,7 +226,8 @@ async def test_an_authorization_webhook_adds_to_rbac_and_grants_nothing_when_it_
             assert len(asked) == 1
             assert (asked[0]['user'], asked[0]['groups']) == ('eve', ['dev', 'system:authenticated'])
             refused = await eve.get('/api/v1/namespaces/default/secrets')
-            assert (refused.status, 'never' in refused.json['message']) == (403, True)
+            assert refused.status == 403, refused.json
+            assert 'never' in refused.json['message']
             assert (await eve.get('/api/v1/nodes')).status == 403
             assert (await (await world.user('admin', 'system:masters')).get('/api/v1/nodes')).status == 200
     kubeconfig(config, 'https://127.0.0.1:1/', authority)

@@ -137,7 +137,8 @@ async def test_a_node_gets_tokens_only_for_audiences_that_the_pod_requests_or_rb
     assert [(await ask(*audiences)).status for audiences in (('vault',), ('storage',), ())] == [201, 201, 201]
     assert (await ask('vault', 'storage')).status == 403
     refused = await ask('cloud')
-    assert (refused.status, 'audience "cloud" not found in pod spec volume' in refused.json['message']) == (403, True)
+    assert refused.status == 403, refused.json
+    assert 'audience "cloud" not found in pod spec volume' in refused.json['message']
     rbac, group = '/apis/rbac.authorization.k8s.io/v1', 'rbac.authorization.k8s.io'
     rule = {'verbs': ['request-serviceaccounts-token-audience'], 'apiGroups': [''], 'resources': ['cloud']}
     await api.post(f'{rbac}/clusterroles', {'metadata': {'name': 'cloud'}, 'rules': [rule]})
@@ -208,7 +209,8 @@ async def test_a_mirror_pod_must_belong_to_its_node_and_refer_to_nothing_else(
     }  # fmt: skip
     spec = {'nodeName': 'n1', 'containers': [{'name': 'c', 'image': 'i'}], **change.get('spec', {})}
     made = await one.post(f'{CORE}/pods', {'metadata': meta, 'spec': spec})
-    assert (made.status, why in made.text) == (403 if why else 201, True), made.text
+    assert made.status == (403 if why else 201), made.text
+    assert why in made.text, made.text
 
 
 async def test_a_node_reads_the_device_claims_of_its_pods_and_keeps_its_own_slices(nodes: Any, api: Any) -> None:

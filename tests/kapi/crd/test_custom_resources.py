@@ -410,4 +410,5 @@ async def test_finalizers_without_a_domain_get_a_warning_only_once(custom: Any, 
         '299 - "metadata.finalizers: \\"plain\\": ' + ' '.join(why),
     ]
     again = await custom.api.patch(f'{custom.path}/x', {'metadata': {'labels': {'a': 'b'}}})
-    assert (again.status, 'Warning' in again.headers) == (200, False)
+    assert again.status == 200, again.headers
+    assert 'Warning' not in again.headers

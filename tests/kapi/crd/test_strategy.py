@@ -190,4 +190,5 @@ async def test_an_applied_null_status_is_no_change_of_an_object_without_one(cust
     await custom.declare(crd_tools.definition(root=root, subresources={'status': {}}))
     await custom.create()
     applied = await custom.api.patch(f'{custom.path}/x/status?fieldManager=a', custom.obj(status=None), 'apply-patch')
-    assert (applied.status, 'status' in applied.json) == (200, False)
+    assert applied.status == 200, applied.json
+    assert 'status' not in applied.json

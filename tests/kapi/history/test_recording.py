@@ -268,7 +268,8 @@ async def test_old_changes_expire_and_unchanged_objects_stay_known(site, limit):
         await asyncio.sleep(10)
     assert (await server.values('100s'))['quiet'] == 'old'
     expired = await server.get(MAPS, params={'asOf': first})
-    assert (expired.status, 'reaches back only' in expired.json['message']) == (410, True)
+    assert expired.status == 410, expired.json
+    assert 'reaches back only' in expired.json['message']
     await site.stop()
     assert sum(file.stat().st_size for file in (site.folder / 'a').iterdir()) <= 2**20
 

@@ -80,7 +80,8 @@ async def test_bad_requests_are_refused_with_the_reason(site):
         '/kubeling/diff?from=1s&resources=pods/x': 'together with a namespace',
     }.items():
         reply = await server.get(path)
-        assert (reply.status, text in reply.json['message']) == (400, True), (path, reply.text)
+        assert reply.status == 400, (path, reply.text)
+        assert text in reply.json['message'], (path, reply.text)
 
 
 @virtual

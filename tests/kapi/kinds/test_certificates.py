@@ -100,7 +100,8 @@ async def test_a_request_is_answered_once_and_with_a_certificate_that_fits_it(ap
         ({'conditions': denied}, 'immutable after'),
     ]:
         answer = await api.patch(f'{ASKED}/r/status', {'status': status})
-        assert (answer.status, why in answer.text) == (200 if status is good else 422, True), answer.text
+        assert answer.status == (200 if status is good else 422), answer.text
+        assert why in answer.text, answer.text
         assert 'PRIVATE' not in answer.text
     assert (await api.patch(f'{ASKED}/r', {'spec': {'podName': 'other'}})).status == 422
     (row,) = (await api.get(f'{ASKED}?fieldSelector=spec.nodeName=test-node', headers=TABLE)).json['rows']

@@ -25,4 +25,5 @@ def test_a_stored_expression_survives_an_update_that_moves_it_and_a_new_one_is_r
     strategy = KIND.under(gates_of('1.33')).strategy  # later releases have `isSemver` and `sort`
     assert list(strategy.validate(policy('true', source), policy(source))) == []
     [error] = strategy.validate(policy('true', source), policy('true'))
-    assert (error.field, why in error.message) == ('spec.validations[1].expression', True)
+    assert error.field == 'spec.validations[1].expression'
+    assert why in error.message

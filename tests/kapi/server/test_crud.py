@@ -306,7 +306,8 @@ async def test_two_servers_on_one_store_never_give_out_one_address_twice(serve: 
 )
 async def test_finalizers_on_built_in_kinds_need_a_domain(api: Any, finalizers: list[str], why: str) -> None:
     made = await api.post(CM, config_map(finalizers=finalizers))
-    assert (made.status, why in made.json.get('message', '')) == (422 if why else 201, True), made.text
+    assert made.status == (422 if why else 201), made.text
+    assert why in made.json.get('message', ''), made.text
     if why:
         await api.post(CM, config_map())
         assert (await api.patch(f'{CM}/x', {'metadata': {'finalizers': finalizers}})).status == 422

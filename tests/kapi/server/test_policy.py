@@ -110,7 +110,8 @@ async def test_pods_get_the_fields_that_admission_fills_in(api: Any) -> None:
     named = pod('q')
     named['spec']['priorityClassName'] = 'nope'
     refused = await api.post(PODS, named)
-    assert (refused.status, 'no PriorityClass with name nope was found' in refused.json['message']) == (403, True)
+    assert refused.status == 403, refused.json
+    assert 'no PriorityClass with name nope was found' in refused.json['message']
     named['spec']['priorityClassName'] = 'system-node-critical'
     assert (await api.post(PODS, named)).json['spec']['priority'] == 2_000_001_000
 

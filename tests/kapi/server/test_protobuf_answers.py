@@ -136,4 +136,6 @@ async def test_a_streaming_list_of_metadata_ends_with_its_bookmark(api):
     assert mark['metadata']['annotations'] == {'k8s.io/initial-events-end': 'true'}
     async with api.session.get(api.base + path, headers={'Accept': METADATA}) as reply:
         kind, body = await event(reply)
-    assert (kind, b'PartialObjectMetadata' in body, b'k8s.io/initial-events-end' in body) == ('BOOKMARK', True, True)
+    assert kind == 'BOOKMARK'
+    assert b'PartialObjectMetadata' in body
+    assert b'k8s.io/initial-events-end' in body

@@ -57,7 +57,8 @@ async def test_a_negative_limit_is_ignored_and_one_beyond_64_bits_is_refused(api
     await fill(api, *'abc')
     assert names_of(await api.get(f'{CM}?limit=-1')) == list('abc')
     refused = await api.get(f'{CM}?limit={"9" * 30}')
-    assert (refused.status, 'value out of range' in refused.json['message']) == (400, True)
+    assert refused.status == 400, refused.json
+    assert 'value out of range' in refused.json['message']
 
 
 async def test_all_pages_show_the_state_at_the_first_page(api: Any) -> None:
@@ -285,7 +286,9 @@ async def test_a_compressed_streaming_list_is_one_gzip_member_that_can_be_read_e
             elif new.endswith(b'\n') and b'initial-events-end' in text:
                 await api.post(CM, {'metadata': {'name': 'small'}})
     assert [orjson.loads(line)['type'] for line in text.splitlines()] == ['ADDED', 'BOOKMARK', 'ADDED']
-    assert (reader.eof, reader.unused_data, sent < 5_000) == (True, b'', True)
+    assert reader.eof is True
+    assert reader.unused_data == b''
+    assert sent < 5_000
 
 
 async def test_a_watch_list_marks_the_end_of_the_initial_events(api: Any) -> None:

@@ -109,7 +109,8 @@ async def test_an_empty_list_of_scaling_policies_gets_no_default(api):
         'behavior': {'scaleUp': {'policies': []}},
     }
     refused = await api.post(V2, {'metadata': {'name': 'b'}, 'spec': spec})
-    assert (refused.status, 'must specify at least one Policy' in refused.text) == (422, True)
+    assert refused.status == 422, refused.text
+    assert 'must specify at least one Policy' in refused.text
 
 
 async def test_a_table_that_declares_its_own_name_column_shows_it_once(api):

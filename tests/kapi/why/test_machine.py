@@ -54,6 +54,8 @@ async def test_a_ready_pod_that_rejects_its_address_and_takes_a_port_of_the_mach
         return [found async for found in machine.of_ready_pod(Reader(), Ref(PODS, 'default', 'm-0'), pod(address))]
 
     address, ports = await findings('127.64.0.2')
-    assert (address.severity, FLAG in address.advice[0]) == ('problem', True)
-    assert (ports.message, FLAG in ports.details[0]) == ('The machine reaches the pod at 127.64.0.2:8080.', True)
+    assert address.severity == 'problem'
+    assert FLAG in address.advice[0]
+    assert ports.message == 'The machine reaches the pod at 127.64.0.2:8080.'
+    assert FLAG in ports.details[0]
     assert await findings('10.244.0.2') == []

@@ -78,7 +78,9 @@ def test_a_stage_inherits_arguments_and_runs_the_triggers_of_its_base_once():
     *_, second, third = planned(f'{EVERYTHING}FROM first AS second\nCMD ["a"]\nENTRYPOINT ["b"]\nFROM second')
     [trigger] = [step.action for step in second.steps if step.action]
     assert (trigger.argv, trigger.env['VERSION'], trigger.user) == (('bash', '-c', 'late\n'), '1', 'app:1')
-    assert (third.steps, third.config['Cmd'], 'OnBuild' in third.config) == ([], ['a'], False)
+    assert third.steps == []
+    assert third.config['Cmd'] == ['a']
+    assert 'OnBuild' not in third.config
     assert planned('FROM scratch')[-1].config == {'Env': [f'PATH={PATH}'], 'WorkingDir': '/'}
     assert planned('FROM triggering')[-1].config == {'Env': [f'PATH={PATH}', 'FIRED=yes']}
 
@@ -142,7 +144,8 @@ REFUSED = {
 def test_what_is_wrong_or_not_supported_is_refused_with_its_line(text):
     with pytest.raises(BuildError) as refused:
         planned(f'FROM base AS own\nRUN true \\\n  too\n{text}')
-    assert (refused.value.line, REFUSED[text] in str(refused.value)) == (4, True), refused.value
+    assert refused.value.line == 4, refused.value
+    assert REFUSED[text] in str(refused.value), refused.value
 
 
 def test_variables_cannot_grow_without_bound():

@@ -93,7 +93,9 @@ def test_lost_keys_are_not_replaced_by_new_ones(kctl, data, start, lost):
     assert kctl(start).flags
     (shutil.rmtree if lost == 'pki' else os.remove)(data / lost)
     done = kctl(start)
-    assert (done.code, 'has lost' in done.err, 'kctl restore' in done.err) == (1, True, True)
+    assert done.code == 1, done.err
+    assert 'has lost' in done.err
+    assert 'kctl restore' in done.err
     assert not (data / lost).exists()
 
 
@@ -111,7 +113,9 @@ def test_a_store_that_has_served_is_not_created_anew(kctl, data, start):
     shutil.rmtree(data / 'run')  # as after the first service, or in a directory of an earlier release
     layout.store_data(1).mkdir()
     done = kctl(start)
-    assert (done.code, 'store-1' in done.err, 'kctl restore' in done.err) == (1, True, True)
+    assert done.code == 1, done.err
+    assert 'store-1' in done.err
+    assert 'kctl restore' in done.err
 
 
 def test_a_damaged_roster_of_the_only_server_is_reported_with_its_remedy(kctl, data):
@@ -137,7 +141,9 @@ def test_a_cluster_with_a_damaged_file_can_be_stopped_and_deleted(kctl, data):
 )  # fmt: skip
 def test_an_empty_option_value_is_refused(kctl, tmp_path, line):
     done = kctl(line.rpartition(' ')[0], line.rpartition(' ')[2], '')
-    assert (bool(done.code), 'is empty' in done.err, list(tmp_path.iterdir())) == (True, True, [])
+    assert done.code
+    assert 'is empty' in done.err
+    assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize(
@@ -268,7 +274,9 @@ def test_a_mistake_in_the_configuration_file_is_named(kctl, data, text, said):
     touch(data, 'kubeling.yaml')
     (data / 'kubeling.yaml').write_text(text)
     done = kctl('server')
-    assert (bool(done.code), 'kubeling.yaml' in done.err, said in done.err) == (True, True, True), done.err
+    assert done.code, done.err
+    assert 'kubeling.yaml' in done.err, done.err
+    assert said in done.err, done.err
 
 
 def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data, machine, monkeypatch):
@@ -326,7 +334,8 @@ def test_restart_stops_the_cluster_and_starts_it_with_its_file_and_new_options(k
     monkeypatch.setattr(down, 'down', lambda layout, *_: stops.append(layout.data))
     assert 'there is no cluster' in kctl('cluster restart').err
     assert kctl('cluster up --stores 1').flags
-    assert ('--stores 1' in kctl('cluster restart --stores 3').err, stops) == (True, [])
+    assert '--stores 1' in kctl('cluster restart --stores 3').err
+    assert stops == []
     (data / 'kubeling.yaml').write_text('machine-programs: refuse')
     assert '--machine-programs refuse' in kctl('cluster restart --nodes 3').flags['node-3']
     assert stops == [data]
@@ -374,7 +383,9 @@ def test_a_command_that_changes_a_cluster_follows_the_kubeconfig_only_by_a_flag(
     monkeypatch.setenv('KUBECONFIG', str(data / 'kubeconfig'))
     monkeypatch.chdir(data / 'pki')
     done = kctl('', *line.split())
-    assert (done.code, done.err.endswith(f'add --data-dir {data}\n'), 'Using' in done.err) == (1, True, False)
+    assert done.code == 1, done.err
+    assert done.err.endswith(f'add --data-dir {data}\n')
+    assert 'Using' not in done.err
     assert f"Using the kubeconfig's cluster in {data}" in kctl('--context a', *line.split()).err
 
 
@@ -440,7 +451,9 @@ def test_the_default_ranges_avoid_the_networks_of_the_machine(tmp_path, machine)
 )
 def test_a_wrong_network_option_is_refused_before_anything_is_saved(kctl, data, machine, options, said):
     done = kctl(f'cluster up {options}')
-    assert (done.code, said in done.err, data.exists()) == (1, True, False), done.err
+    assert done.code == 1, done.err
+    assert said in done.err, done.err
+    assert not data.exists(), done.err
 
 
 @pytest.mark.parametrize('start', ['cluster up', 'cluster restart', 'server'])
@@ -502,7 +515,8 @@ def test_restart_with_a_published_port_that_is_taken_stops_nothing(kctl, monkeyp
     monkeypatch.setattr(down, 'down', lambda *_: stops.append(1))
     assert kctl('cluster up --stores 1').flags
     with socket.create_server(('127.0.0.1', 0)) as taken:
-        assert ('is taken' in kctl(f'cluster restart --publish {taken.getsockname()[1]}:80').err, stops) == (True, [])
+        assert 'is taken' in kctl(f'cluster restart --publish {taken.getsockname()[1]}:80').err
+        assert stops == []
 
 
 @STARTS
@@ -529,4 +543,5 @@ def test_restart_with_an_impossible_release_stops_nothing(kctl, monkeypatch, opt
     stops = []
     monkeypatch.setattr(down, 'down', lambda *_: stops.append(1))
     assert kctl('cluster up --stores 1').flags
-    assert (why in kctl(f'cluster restart {option}').err, stops) == (True, [])
+    assert why in kctl(f'cluster restart {option}').err
+    assert stops == []

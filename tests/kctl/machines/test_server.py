@@ -110,7 +110,8 @@ def test_every_cut_and_every_flipped_bit_of_a_sealed_stream_is_detected():
 def test_systemd_accepts_the_unit(layout, tmp_path):
     (unit := tmp_path / service.NAME).write_text(service.unit(layout, user=False))
     done = subprocess.run(['systemd-analyze', 'verify', unit], capture_output=True, text=True, check=False)
-    assert (done.returncode, service.NAME in done.stderr) == (0, False), done.stderr
+    assert done.returncode == 0, done.stderr
+    assert service.NAME not in done.stderr, done.stderr
 
 
 def test_an_upgrade_points_the_unit_at_the_new_release(layout, env, tmp_path, monkeypatch):

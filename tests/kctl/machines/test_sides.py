@@ -107,8 +107,11 @@ async def test_a_probe_tells_a_closed_port_from_a_wrong_clock(tmp_path):
     async with await asyncio.start_server(answer, '127.0.0.1', 0, ssl=tls) as server:
         address = server.sockets[0].getsockname()
         good, skewed = await probe(address, env), await probe(address, ahead)
-    assert (good.problem, good.clock_offset_s, (good.expires - env.clock.now).days >= 364) == ('', 0, True)
-    assert ('check both clocks' in skewed.problem, skewed.clock_offset_s) == (True, -400 * 86400)
+    assert good.problem == ''
+    assert good.clock_offset_s == 0
+    assert (good.expires - env.clock.now).days >= 364
+    assert 'check both clocks' in skewed.problem
+    assert skewed.clock_offset_s == -400 * 86400
     assert 'refuses connections' in (await probe(address, env)).problem
 
 

@@ -194,7 +194,8 @@ async def test_a_push_is_refused_before_it_fills_the_disk_or_the_memory(served, 
     usage = shutil.disk_usage('/')._replace(free=uploads.FREE_BYTES_MIN + 10)
     monkeypatch.setattr(shutil, 'disk_usage', lambda _: usage)
     answer = await served('PATCH', place, large())
-    assert (answer.status, b'No space left' in answer.body) == (507, True)
+    assert answer.status == 507, answer.body
+    assert b'No space left' in answer.body
     assert not list(served.uploads.directory.iterdir())
 
 

@@ -108,5 +108,7 @@ def test_a_file_that_is_refused_while_it_is_unpacked_leaves_nothing(tmp_path, ba
     done = subprocess.run(
         [sys.executable, '-m', 'kctl', *argv], cwd=ROOT, env=environment, capture_output=True, text=True, check=False
     )
-    assert (done.returncode, done.stderr.count('\n'), 'needs your consent' in done.stderr) == (1, 1, True), done.stderr
+    assert done.returncode == 1, done.stderr
+    assert done.stderr.count('\n') == 1, done.stderr
+    assert 'needs your consent' in done.stderr, done.stderr
     assert os.listdir(tmp_path) == ['x.kubeling']

@@ -64,7 +64,8 @@ def test_why_with_a_type_explains_the_objects_that_have_a_problem(space):
 )
 def test_a_wrong_argument_gets_a_message_that_names_it(kctl, command, error):
     result = kctl(*command.split())
-    assert (result.code, error in result.err) == (1, True), result.err
+    assert result.code == 1, result.err
+    assert error in result.err, result.err
 
 
 def test_a_server_without_history_does_not_answer_a_past_query_with_the_present(kctl, monkeypatch):

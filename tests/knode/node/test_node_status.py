@@ -195,4 +195,5 @@ def test_an_agent_that_starts_without_the_api_uses_the_gates_that_it_saw_last(en
     first.hear('1.35,EnvFiles=false')
     first.hear(None)
     again = start()
-    assert (again.gates, again.known.is_set()) == (gates_of('1.35', ['EnvFiles=false']), False)
+    assert again.gates == gates_of('1.35', ['EnvFiles=false'])
+    assert not again.known.is_set()

@@ -248,7 +248,8 @@ def test_a_pull_ends_with_the_last_pod_that_waits_for_it(make_node, deleted, fin
         await asyncio.sleep(200)
 
     node.run(script)
-    assert (len(registry.pulls), bool(registry.here)) == (1, finished)
+    assert len(registry.pulls) == 1
+    assert bool(registry.here) == finished
 
 
 def test_an_image_is_in_use_before_its_container_starts_and_unknown_before_recovery(make_node):

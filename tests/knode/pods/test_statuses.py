@@ -171,6 +171,8 @@ async def test_a_refused_status_is_an_event_takes_the_pod_out_of_service_and_is_
     found = await reporting.send(phase='Running', conditions=unready, qosClass='Guaranteed')
     assert found['conditions'][0]['status'] == 'False'
     _, level, reason, message = reporting.event.call_args.args
-    assert (level, reason, 'status.qosClass' in message) == ('Warning', 'FailedStatusUpdate', True)
+    assert level == 'Warning'
+    assert reason == 'FailedStatusUpdate'
+    assert 'status.qosClass' in message
     await reporting.cluster.clock.advance(60)
     assert reporting.event.call_count > 1

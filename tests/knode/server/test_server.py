@@ -70,7 +70,8 @@ async def test_each_listener_serves_only_its_own_routes(doors):
 async def test_the_agent_shows_its_flags_without_those_that_are_urls(doors):
     async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/flagz') as answer:
         text = await answer.text()
-    assert ('\nname=n\n' in text, 'log-forward-loki' in text) == (True, False)
+    assert '\nname=n\n' in text
+    assert 'log-forward-loki' not in text
 
 
 async def test_requests_are_counted_by_their_route(doors):

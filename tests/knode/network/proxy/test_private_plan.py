@@ -45,7 +45,8 @@ def test_a_host_port_of_a_private_node_takes_only_a_published_port_of_the_machin
     spec = {'containers': [{'ports': [{'containerPort': 8000, **port}]}]}
     pod = {'metadata': {'name': 'p', 'namespace': 'd'}, 'spec': spec, 'status': {'podIP': '10.244.0.2'}}
     planned = host_ports(pod, FACTS, own=True)
-    assert (places(planned), bool(planned.warnings)) == (served, not served)
+    assert places(planned) == served
+    assert bool(planned.warnings) == (not served)
 
 
 def test_the_agents_api_is_relayed_from_the_address_of_a_private_node():
