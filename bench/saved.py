@@ -32,8 +32,8 @@ from kctl.local.waiting import START_TIMEOUT_S, seen
 from knode.node.linux import userns
 from knode.node.machine import architecture
 from scripts.lab import localcluster, progress
-from tests.registry.recipes import POSTGRES, postgres
-from tests.registry.server import RegistryServer
+from tests.support.registry.recipes import POSTGRES, postgres
+from tests.support.registry.server import RegistryServer
 
 T = TypeVar('T')
 DEFINITIONS, LEVELS, ROWS = 100, 2, 100_000

@@ -2,12 +2,12 @@
 
 A name passes only where a test of ours carries `@pytest.mark.conformance('<name>')` and is not expected to fail; the
 suite says whether that test is green. Marks are read from what pytest collects, so that a table may give each of its
-rows one. Names come from `tests/conformance/names.tsv` (area, class, group, title, and why not where the class says
-too little), taken from docs/KubeConformance-1.37.md of cncf/k8s-conformance. `--check` fails when the document is
+rows one. Names come from `tests/golden/conformance/names.tsv` (area, class, group, title, and why not where the class
+says too little), taken from docs/KubeConformance-1.37.md of cncf/k8s-conformance. `--check` fails when the document is
 stale or a mark is unknown.
 
 `--runtime oci` first runs the tests that start pods with real images from a registry on loopback. Their outcomes are
-kept in `tests/conformance/with_images.tsv`, from which the column "with images" is made.
+kept in `tests/golden/conformance/with_images.tsv`, from which the column "with images" is made.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ import pytest
 from scripts.lab import guard
 
 ROOT = Path(__file__).resolve().parent.parent
-NAMES = ROOT / 'tests' / 'conformance' / 'names.tsv'
+NAMES = ROOT / 'tests' / 'golden' / 'conformance' / 'names.tsv'
 REPORT = ROOT / 'docs' / 'evidence' / 'equivalents.md'
 WITH_IMAGES = NAMES.with_name('with_images.tsv')
 ROUTING = NAMES.with_name('routing.tsv')
@@ -110,7 +110,7 @@ def run_with_images() -> bool:
     """Run the tests that start pods with real images, and save their outcomes. Returns whether all passed."""
     os.environ['CONFORMANCE_RUNTIME'] = 'oci'
     outcomes = _Outcomes()
-    code = pytest.main(['--full', f'--rootdir={ROOT}', str(NAMES.parent)], [outcomes])
+    code = pytest.main([f'--rootdir={ROOT}', str(ROOT / 'tests/processes/conformance')], [outcomes])
     WITH_IMAGES.write_text(''.join(f'{place}\t{outcome}\n' for place, outcome in sorted(outcomes.found.items())))
     return code == 0
 
@@ -120,7 +120,7 @@ def marked() -> dict[str, dict[str, Test]]:
     """Our test by mark and name. Raises RuntimeError when the tests cannot be collected."""
     marks, output = _Marks(), io.StringIO()
     files = [str(p) for p in sorted((ROOT / 'tests').rglob('test_*.py')) if 'conformance' in p.read_text()]
-    options = ['--full', '--collect-only', '-q', '-p', 'no:cacheprovider', f'--rootdir={ROOT}']
+    options = ['--collect-only', '-q', '-p', 'no:cacheprovider', f'--rootdir={ROOT}']
     with contextlib.redirect_stdout(output):
         code = pytest.main([*options, *files], [marks])
     if code != 0:

@@ -1,4 +1,4 @@
-"""Settings for all tests: Hypothesis has no deadlines, and the files that a run leaves are searched for secrets."""
+"""Settings for all tests: Hypothesis is seeded, and the files that a run leaves are searched for secrets."""
 
 from __future__ import annotations
 
@@ -11,31 +11,29 @@ from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 from xdist.scheduler import LoadScopeScheduling
 
-from tests.hush import leaks
-from tests.registry.fixture import registry
+from tests.support.hush import leaks
 from tests.support.kubectl import KUBECTL
 from tests.support.needs import ADMINISTRATORS_PATH
+from tests.support.registry.fixture import registry
 
 __all__ = ['registry']
-pytest_plugins = ['tests.support.garbage', 'tests.support.logs', 'tests.support.selection']
+pytest_plugins = [f'tests.support.{name}' for name in ('garbage', 'isolation', 'logs', 'skipping', 'tiers')]
 
-WHOLE_ROOMS = ('tests/conformance/', 'tests/bench/', 'tests/testing/')
-WHOLE_FIXTURES = frozenset({'_kubeling_runner', 'shared_cluster', 'authority', 'pki', 'stores', 'config_of[kapi]'})
-"""A test that uses one of these fixtures (certificates, or members of a store) runs whole servers."""
-ONE_WORKER = ('tests/containers/', 'tests/conformance/node/')
+ONE_WORKER = ('tests/processes/containers/', 'tests/processes/conformance/node/')
 """The tests of each of these folders share one fixture."""
-LONGEST = ('tests/e2e/test_machines.py', 'tests/bench/', 'tests/storage/', 'tests/testing/', 'tests/ui/')
-"""The slowest tests. They start early, so that no worker runs one of them alone at the end."""
 
 settings.register_profile(
-    'kubeling', deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture]
+    'random',
+    deadline=None,
+    derandomize=False,
+    suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture],
 )
+settings.register_profile('kubeling', settings.get_profile('random'), derandomize=True, database=None)
 settings.load_profile('kubeling')
 
 
 def pytest_configure() -> None:
     os.environ.pop('KUBELING_VENV', None)  # tests of the installation would change the environment that runs them
-    os.environ['XDG_CONFIG_HOME'] = str(Path(__file__).parent)  # it has no defaults for new clusters
     os.environ['KUBECTL_KUBERC'] = 'false'  # a developer's aliases and default flags
     os.environ['PATH'] = f'{Path(KUBECTL).parent}:{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}'
 
@@ -55,28 +53,13 @@ class _ByFixtures(LoadScopeScheduling):
     """Sends tests that share expensive fixtures to one worker. With pytest 9.2, xdist's own groups have no effect."""
 
     def _split_scope(self, nodeid: str) -> str:
-        if nodeid.startswith('tests/sim/'):
+        if nodeid.startswith('tests/servers/sim/'):
             return nodeid
         return next(filter(nodeid.startswith, ONE_WORKER), nodeid.partition('::')[0])
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadScopeScheduling:
     return _ByFixtures(config, log)
-
-
-def _runs_plane(item: pytest.Item) -> bool:
-    return hasattr(getattr(item, 'module', None), 'run_virtually')
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Put the slowest tests first, and mark those that run whole servers, which `./scripts/check` leaves out."""
-    items.sort(key=lambda item: not item.nodeid.startswith(LONGEST))
-    for item in items:
-        params = item.callspec.params if hasattr(item, 'callspec') else {}
-        asked = {*getattr(item, 'fixturenames', ()), *(f'{name}[{value}]' for name, value in params.items())}
-        if item.nodeid.startswith(WHOLE_ROOMS) or WHOLE_FIXTURES & asked or _runs_plane(item):
-            item.add_marker(pytest.mark.whole)
 
 
 @pytest.hookimpl(trylast=True)

@@ -19,7 +19,7 @@ from bench.images.lab import Lab
 from knode.node.linux import userns
 from scripts.lab import progress
 from scripts.lab.localcluster import cluster
-from tests.registry.server import RegistryServer
+from tests.support.registry.server import RegistryServer
 
 FLAGS = ('--stores=1', '--nodes=1', '--image-sources=registry')
 PROGRAMS = ('/bin/busybox', traffic.NGINX, traffic.WRK)

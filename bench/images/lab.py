@@ -19,8 +19,8 @@ from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
 from knode.node.linux.userns import Ids
 from knode.node.machine import architecture
-from tests.registry.recipes import Recipe, agnhost, busybox
-from tests.registry.server import RegistryServer
+from tests.support.registry.recipes import Recipe, agnhost, busybox
+from tests.support.registry.server import RegistryServer
 
 
 @dataclass

@@ -22,7 +22,7 @@ from bench.images.lab import Lab, processes_cpu_s
 from bench.images.pods import connected, footprint_kib, processes
 from kctl.testing import LocalCluster
 from scripts.lab.localcluster import ROOT, directory, up
-from tests.registry.recipes import busybox
+from tests.support.registry.recipes import busybox
 
 FLAGS = ('--stores=1', '--image-sources=registry')
 PODS_PER_ROUND, NODES = 10, 8

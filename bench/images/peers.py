@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from bench.common import now
 from bench.figures import Figures, emit
 from bench.images.lab import Lab, children_cpu_s, report_starts
-from tests.registry.recipes import busybox
+from tests.support.registry.recipes import busybox
 
 TRUE = ('/bin/busybox', 'true')
 

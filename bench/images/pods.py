@@ -23,7 +23,7 @@ from kcore.meta.gvk import PODS
 from kcore.tasks import start
 from knode.node.machine import short_hash
 from knode.runtime.disk import usage
-from tests.registry.recipes import busybox
+from tests.support.registry.recipes import busybox
 
 COUNT = 100
 SETTLE_S = 5.0

@@ -18,7 +18,7 @@ from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
 from knode.runtime.driver import ContainerSpec, Root, Sandbox
 from knode.runtime.process import ProcessDriver
-from tests.registry.recipes import busybox
+from tests.support.registry.recipes import busybox
 
 SLEEP = ('/bin/busybox', 'sleep', '1000')
 STARTS = 200

@@ -22,9 +22,9 @@ from bench.images.pods import TIMEOUT_S, connected
 from bench.pods import BenchError
 from kcore.meta.gvk import PODS, SERVICES
 from kctl.testing import LocalCluster
-from tests.registry.content import Entry
-from tests.registry.packages import files
-from tests.registry.recipes import Recipe, busybox
+from tests.support.registry.content import Entry
+from tests.support.registry.packages import files
+from tests.support.registry.recipes import Recipe, busybox
 
 NGINX, WRK = '/usr/sbin/nginx', '/usr/bin/wrk'
 PORT = 8080

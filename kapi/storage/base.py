@@ -2,8 +2,8 @@
 
 Theory: a store is a map from key to bytes with one revision that grows with every change. Reads are linearizable,
 writes are conditional on the revision of what was read, and a watch replays every change after a revision in order.
-Drivers pass one suite, `tests/kapi/storage/test_conformance.py`; so does the watch cache, which is a driver over a
-driver. Source: apiserver storage/interfaces.go, reduced to what both etcd-like stores and memory can do.
+Drivers pass one suite, `tests/processes/kapi/storage/test_conformance.py`; so does the watch cache, which is a
+driver over a driver. Source: apiserver storage/interfaces.go, reduced to what both etcd-like stores and memory can do.
 """
 
 from __future__ import annotations

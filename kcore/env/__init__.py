@@ -2,8 +2,8 @@
 
 A component takes one `Env` for time, random numbers, ids, files, sockets and child processes. `Env.real()` is this
 machine; `Env.sim(seed)` is virtual time, an in-memory disk and an in-memory network whose faults are inputs (see
-`kcore.sim`). `tests/test_tidy.py` rejects the common direct calls for time, randomness and files. Code that needs the
-real kernel, such as volumes and runtimes, calls it directly.
+`kcore.sim`). `tests/house/test_tidy.py` rejects the common direct calls for time, randomness and files.
+Code that needs the real kernel, such as volumes and runtimes, calls it directly.
 """
 
 from __future__ import annotations

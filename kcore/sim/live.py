@@ -3,7 +3,7 @@
 When no callback is ready, its clock does one of three things. It stands still while the outside owes an answer. It runs
 at real speed while a thread or a program works. Otherwise it jumps to the next timer. See `kcore.sim.outside`.
 
-It replaces private methods of CPython's selector loop. tests/kcore/test_live.py pins them.
+It replaces private methods of CPython's selector loop. tests/unit/kcore/test_live.py pins them.
 """
 
 from __future__ import annotations

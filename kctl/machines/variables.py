@@ -1,6 +1,6 @@
 """The variables of the installing shell that a systemd unit needs, so that the machine works as it did by hand.
 
-`tests/kctl/machines/test_service.py` fails when a component reads a variable that is neither kept nor dismissed.
+`tests/unit/kctl/machines/test_service.py` fails when a component reads a variable that is neither kept nor dismissed.
 """
 
 from __future__ import annotations

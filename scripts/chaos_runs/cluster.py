@@ -29,7 +29,7 @@ from scripts.chaos_runs.machines import meanwhile
 from scripts.chaos_runs.report import Report
 from scripts.lab import guard
 from scripts.lab.machines import Lab, LabError, Machine, unavailable
-from tests.registry.server import RegistryServer
+from tests.support.registry.server import RegistryServer
 
 UNCHECKED = 'unchecked'
 FILES = {

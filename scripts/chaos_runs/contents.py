@@ -13,8 +13,8 @@ from kctl.api.http import Http
 from kctl.errors import Refused, Unreachable
 from scripts.lab.cluster import until
 from scripts.lab.machines import LabError
-from tests.registry.content import Content, Entry
-from tests.registry.recipes import shell
+from tests.support.registry.content import Content, Entry
+from tests.support.registry.recipes import shell
 
 REGISTRY_PORT = 5000
 IMAGE = f'127.0.0.1:{REGISTRY_PORT}/keeper:1'

@@ -16,11 +16,11 @@ from kcore import tasks
 from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.errors import LeaseNotFound, StoreError
-from tests.sim.kstore import judges
-from tests.sim.kstore.history import NEVER, History, Operation, plain
-from tests.sim.kstore.ledger import Ended, Ledger
-from tests.sim.kstore.raft_world import Violation
-from tests.sim.kstore.workload import Workload
+from tests.support.sim.kstore import judges
+from tests.support.sim.kstore.history import NEVER, History, Operation, plain
+from tests.support.sim.kstore.ledger import Ended, Ledger
+from tests.support.sim.kstore.raft_world import Violation
+from tests.support.sim.kstore.workload import Workload
 
 OURS = (b'/k/', b'/l/')
 """The key prefixes that only the witnesses write."""

@@ -1,4 +1,4 @@
-"""Record the discovery and OpenAPI documents that a release publishes, for `tests/kapi/server/test_published.py`.
+"""Record the discovery and OpenAPI documents that a release publishes, in `tests/golden/published`.
 
     python -m scripts.generators.published 1.36 TREE/api
 
@@ -19,7 +19,7 @@ import orjson
 from scripts.generators.schemas import GVK
 
 Json = dict[str, Any]
-TARGET = Path(__file__).parents[2] / 'tests/kapi/server/published'
+TARGET = Path(__file__).parents[2] / 'tests/golden/published'
 _CBOR = frozenset({'application/cbor', 'application/cbor-seq', 'application/apply-patch+cbor'})
 _PATCH = 'io.k8s.apimachinery.pkg.apis.meta.v1.Patch'
 _UNSTABLE = re.compile(r'v\d(alpha|beta)\d')

@@ -1,4 +1,4 @@
-"""Record the default objects of a release of Kubernetes, for `tests/kapi/loops/test_defaults.py`.
+"""Record the default objects of a release of Kubernetes, for `tests/servers/kapi/loops/test_defaults.py`.
 
     python -m scripts.generators.upstream_defaults RELEASE FILE...
 
@@ -18,7 +18,7 @@ from typing import Any
 
 import yaml
 
-TARGET = Path(__file__).parents[2] / 'tests/kapi/loops/upstream_defaults'
+TARGET = Path(__file__).parents[2] / 'tests/golden/upstream_defaults'
 METADATA = ('namespace', 'name', 'labels', 'annotations')
 
 

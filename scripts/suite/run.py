@@ -1,13 +1,15 @@
-"""`./scripts/test`: one pytest run. `--full` also repeats the quick tests on the oldest and the newest Python."""
+"""`./scripts/test`: one pytest run. `--full` also repeats some tests on the oldest and the newest Python."""
 
 from __future__ import annotations
 
 import argparse
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
+from scripts.lab import guard
 from tests.support.needs import SUPPORTED_PYTHONS, complaint, is_fatal, is_met
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -18,22 +20,48 @@ WORKERS = min(len(os.sched_getaffinity(0)) + 1, MOST_WORKERS)
 PYTEST = (sys.executable, '-m', 'pytest', '-n', str(WORKERS), '--no-loadscope-reorder')
 ENVIRONMENT = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
 """The workers' environment, with bytecode caching on: each collects all tests, and compiling is most of that work."""
+PYTHON_DEPENDENT = (
+    'tests/processes/mission',
+    'tests/processes/kcore',
+    'tests/processes/knode/runtime',
+    'tests/processes/released',
+    'tests/servers/testing',
+    'tests/unit/kclient',
+    'tests/unit/kcore',
+    'tests/unit/released',
+)
+"""The tests of what differs between Pythons: asyncio's internals, TLS, imports, annotations, forks and `os`."""
 
 
-def on_other_pythons() -> list[str]:
-    """Runs the quick tests with each supported Python but this one. Returns the Pythons that failed."""
+def guarded(name: str) -> dict[str, str]:
+    """Tie the tests' clusters to this command, and return the tests' environment. Their files stay, for debugging."""
+    return {**ENVIRONMENT, 'TMPDIR': str(guard.begin(name))}
+
+
+def run_tests(argv: list[str], environment: dict[str, str]) -> int:
+    """Run pytest, and return its exit code. After a signal it prints its result so far."""
+    with (
+        subprocess.Popen(argv, cwd=ROOT, env=environment) as process,
+        guard.winding_down(lambda: process.send_signal(signal.SIGINT)),
+    ):
+        return process.wait()
+
+
+def on_other_pythons(environment: dict[str, str]) -> list[str]:
+    """Runs `PYTHON_DEPENDENT` with each supported Python but this one. Returns the Pythons that failed."""
     failed = []
     for version in SUPPORTED_PYTHONS:
         python = f'python{version}'
         if version == f'{sys.version_info.major}.{sys.version_info.minor}':
             continue
         if is_met(python):
-            print(f'· the quick tests on Python {version}', flush=True)
-            environment = {**ENVIRONMENT, 'PYTHON': python, 'KUBELING_VENV': str(ROOT / f'.venv-{version}')}
-            if subprocess.run([ROOT / 'scripts' / 'test'], env=environment, check=False).returncode != 0:
+            print(f'· what can differ on Python {version}', flush=True)
+            choice = {'PYTHON': python, 'KUBELING_VENV': str(ROOT / f'.venv-{version}')}
+            argv = [str(ROOT / 'scripts' / 'test'), *PYTHON_DEPENDENT]
+            if run_tests(argv, environment | choice) != 0:
                 failed.append(python)
         else:
-            print(f'· skipped the quick tests on Python {version}; that run {complaint(python)}', flush=True)
+            print(f'· skipped the tests on Python {version}; that run {complaint(python)}', flush=True)
             if is_fatal(python):
                 failed.append(python)
     return failed
@@ -47,24 +75,19 @@ def main() -> int:
         allow_abbrev=False,
     )
     scope = parser.add_mutually_exclusive_group()
-    scope.add_argument('--full', action='store_true', help='add the tests that need Debian packages, root or minutes')
+    scope.add_argument('--full', action='store_true', help='add whole servers, containers and outside programs')
     scope.add_argument('--rest', action='store_true', help='run only what --full adds')
     args, for_pytest = parser.parse_known_args()
     argv = [*PYTEST, *(argument for argument in sys.argv[1:] if argument != '--')]
-    os.chdir(ROOT)
-    if for_pytest or not (args.full or args.rest):
-        os.execve(sys.executable, argv, ENVIRONMENT)
-    code = subprocess.run(argv, env=ENVIRONMENT, check=False).returncode
-    if code != 0:
+    environment = guarded('test')
+    code = run_tests(argv, environment)
+    if code != 0 or for_pytest or not (args.full or args.rest):
         return code
-    if failed := on_other_pythons():
-        print(f'✗ the quick tests did not pass on {" and ".join(failed)}')
+    if failed := on_other_pythons(environment):
+        print(f'✗ the tests did not pass on {" and ".join(failed)}')
         return 1
     return 0
 
 
 if __name__ == '__main__':
-    try:
-        sys.exit(main())
-    except KeyboardInterrupt:
-        sys.exit(130)
+    sys.exit(main())

@@ -14,8 +14,8 @@ import tempfile
 from pathlib import Path
 
 from tests.support import needs
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).resolve().parent.parent.parent
 CHECKS = Path(__file__).with_name('checks.py')
 SESSIONS = needs.debian('libpam-systemd dbus-user-session', '/usr/lib/systemd/user/dbus.socket')
 BOOT = 'mem=2G root=/dev/root rootfstype=hostfs ro uml_dir=. ubd0=./disk con=null con0=null,fd:1 quiet'
@@ -71,7 +71,6 @@ def main(arguments: list[str]) -> int:
         sys.executable,
         '-m',
         'pytest',
-        '--full',
         '--timeout=900',
         '-o',
         'faulthandler_timeout=0',

@@ -19,13 +19,13 @@ from knode.runtime.cgroups import Cgroups
 from knode.runtime.delegation import MOUNT
 from knode.runtime.process import ProcessDriver
 from scripts.lab.localcluster import OFFLINE
-from tests.conformance.pods import PATIENTLY, ended, open_world, says
-from tests.containers import test_limits
-from tests.containers.conftest import Pods
-from tests.containers.test_limits import READ, limited
-from tests.e2e.conftest import ROOT, LocalCluster, command_line
-from tests.knode.conftest import Rig
-from tests.knode.runtime.test_limit_files import output
+from tests.support.clusters import LocalCluster, command_line
+from tests.support.conformance.pods import PATIENTLY, ended, open_world, says
+from tests.support.containers.fixtures import Pods
+from tests.support.containers.limits import READ, check_limits_usage_and_resize, limited
+from tests.support.knode.fixtures import Rig
+from tests.support.knode.runtime.limit_files import output
+from tests.support.paths import ROOT
 from tests.support.waiting import until
 
 USER = 'tester'
@@ -96,7 +96,7 @@ async def test_a_login_gets_a_scope_that_enforces_limits_and_outlives_its_agent(
     assert ALL in machine.printed
     [scope] = scopes()
     async with machine.pods(registry) as pods:
-        await test_limits.test_a_container_reads_its_limits_its_usage_and_a_resize(pods)
+        await check_limits_usage_and_resize(pods)
         await pods.create('busy', 'sh', '-c', 'while :; do :; done', container=limited('64Mi', '10m'))
         busy = group_of(await pods.running('busy'))
         assert busy.is_relative_to(scope)
@@ -120,7 +120,7 @@ async def test_a_manager_that_does_not_delegate_cpu_is_reported_with_a_remedy_th
     machine.start()
     assert 'memory, pids: enforced by control groups; cpu: not enforced' in machine.printed
     async with machine.pods(registry) as pods:
-        await test_limits.test_a_container_reads_its_limits_its_usage_and_a_resize(pods)
+        await check_limits_usage_and_resize(pods)
     machine.down()
     run('sh', '-c', machine.printed[machine.printed.index('mkdir -p') :].partition(' && reboot')[0])
     run('systemctl', 'daemon-reload')
@@ -134,7 +134,7 @@ async def test_a_user_without_a_session_gets_no_groups_but_reads_limits(machine,
     machine.start()
     assert 'memory: watched by the agent; cpu, pids: not enforced' in machine.printed
     async with machine.pods(registry) as pods:
-        await test_limits.test_a_container_reads_its_limits_its_usage_and_a_resize(pods)
+        await check_limits_usage_and_resize(pods)
 
 
 async def test_root_gets_a_scope_that_a_killed_cluster_run_does_not_leave(registry):

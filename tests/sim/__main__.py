@@ -53,7 +53,7 @@ from typing import Any
 
 import structlog
 
-from tests.sim.kstore import door_world, members_world, node_world, raft_world, store_world
+from tests.support.sim.kstore import door_world, members_world, node_world, raft_world, store_world
 
 WORLDS: dict[str, Callable[[int], Any]] = {
     'raft': raft_world.simulate,

@@ -14,9 +14,9 @@ from typing import IO
 
 import psutil
 
+from tests.support.paths import ROOT
 from tests.support.waiting import until_sync
 
-ROOT = Path(__file__).parents[2]
 WAIT_S = 110.0
 HEEDING = ('env', '--default-signal=INT,TERM,HUP,QUIT,TSTP')
 """The prefix of a command that a test signals. A test run in the background or under `nohup` ignores some signals."""

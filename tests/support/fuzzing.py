@@ -11,7 +11,7 @@ import random
 from typing import Any
 
 SCALE = int(os.environ.get('FUZZ_SCALE', '1'))
-"""The factor for the number of rounds. A long run is `FUZZ_SCALE=30 pytest --full tests/test_bad_settings.py`."""
+"""The factor for the number of rounds. A long run is `FUZZ_SCALE=30 pytest tests/processes/test_bad_settings.py`."""
 TEXTS = (
     '', ' ', '0', '1', '3', '-1', '1.5', '65536', '9' * 30, '9' * 5000, '1e999', 'nan', 'inf', '²', '٣', 'x', 'true',
     'é', '\udcff', 'a\nb', 'x' * 300, '-', '=', ',', ':', 'a=b', 'a=', '=b', 'a=²', 'a=1,a=2', 'a:b', 'a/b', '²:²',

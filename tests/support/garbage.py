@@ -14,9 +14,12 @@ import pytest
 
 MOST_SURVIVORS = 20_000
 """More surviving objects than this are imports and caches. They are frozen, or each later test would walk them."""
+ALLOCATIONS_PER_COLLECTION = 50_000
+"""The collector seldom needs to run by itself, because it runs after every test."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    gc.set_threshold(ALLOCATIONS_PER_COLLECTION)
     # Hypothesis asks gc.get_referrers whether its own generator is kept alive, and that does not see frozen objects.
     config.addinivalue_line('filterwarnings', 'ignore:It looks like `register_random` was passed an object')
 

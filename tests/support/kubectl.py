@@ -12,5 +12,5 @@ KUBECTL = str(Path(sys.executable).with_name('kubectl'))
 OTHERS = {f'1.{minor}': path for minor in range(27, 35) if (path := shutil.which(f'kubectl.1.{minor}'))}
 KUBECTLS = [
     pytest.param(KUBECTL, id='locked'),
-    *(pytest.param(path, id=version, marks=pytest.mark.needs('minutes')) for version, path in OTHERS.items()),
+    *(pytest.param(path, id=version) for version, path in OTHERS.items()),
 ]

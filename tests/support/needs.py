@@ -1,6 +1,6 @@
 """What tests can need beyond Linux and Python, how each is found, and the command that provides it.
 
-A test declares its needs with `@pytest.mark.needs('nginx', 'root')`. `tests/support/selection.py` acts on the marks.
+A test declares its needs with `@pytest.mark.needs('nginx', 'root')`. `tests/support/skipping.py` acts on the marks.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 SUPPORTED_PYTHONS = ('3.11', '3.14')
@@ -25,8 +25,6 @@ ADMINISTRATORS_PATH = '/usr/local/sbin:/usr/sbin:/sbin'
 class Need:
     probe: Callable[[], object]
     remedy: str
-    full: bool = True
-    """Only `--full` runs the tests with this need."""
     program: bool = False
     """Whether the need can be installed, in which case CI must have it."""
     packages: tuple[str, ...] = ()
@@ -44,10 +42,6 @@ def debian(packages: str, *files: str) -> Need:
         return all(Path(file).exists() if file.startswith('/') else which(file) for file in files)
 
     return Need(probe, f'sudo apt-get install {packages}', program=True, packages=tuple(packages.split()))
-
-
-def kernel(probe: Callable[[], object], remedy: str) -> Need:
-    return Need(probe, remedy, full=False)
 
 
 def python(version: str) -> Need:
@@ -98,19 +92,18 @@ def _history() -> bool:
 
 
 NEEDS: dict[str, Need] = {
-    'minutes': Need(lambda: True, ''),
     'root': Need(lambda: os.geteuid() == 0, 'sudo ./scripts/test --full'),
-    'userns': kernel(_user_namespaces, 'allow user namespaces: see docs/containers.md'),
-    'linux-6.12': kernel(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
-    'autogroups': kernel(Path('/proc/self/autogroup').exists, 'boot a kernel with CONFIG_SCHED_AUTOGROUP'),
-    'low-ports': kernel(
+    'userns': Need(_user_namespaces, 'allow user namespaces: see docs/containers.md'),
+    'linux-6.12': Need(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
+    'autogroups': Need(Path('/proc/self/autogroup').exists, 'boot a kernel with CONFIG_SCHED_AUTOGROUP'),
+    'low-ports': Need(
         lambda: int(Path('/proc/sys/net/ipv4/ip_unprivileged_port_start').read_text()) > 80,
         'sudo sysctl -w net.ipv4.ip_unprivileged_port_start=1024',
     ),
     'cgroups': Need(_control_groups, 'run as root where /sys/fs/cgroup is writable'),
     'cgroups-v1': Need(lambda: os.access('/sys/fs/cgroup/pids', os.W_OK), 'boot with control groups of version 1'),
     'linux-headers': debian('linux-libc-dev', '/usr/include/x86_64-linux-gnu/asm/unistd_64.h'),
-    'mount': replace(debian('mount', 'mount'), full=False),
+    'mount': debian('mount', 'mount'),
     'history': Need(_history, 'git fetch --unshallow'),
     'lab': Need(
         _lab, 'sudo apt-get install iproute2, and allow network namespaces', program=True, packages=('iproute2',)
@@ -141,7 +134,7 @@ NEEDS: dict[str, Need] = {
     'skopeo': debian('skopeo', 'skopeo'),
     'systemd': debian('systemd', 'systemd-analyze'),
     'uml': debian('user-mode-linux xfsprogs e2fsprogs', 'linux.uml', 'mkfs.xfs', 'mkfs.ext4'),
-    'util-linux': replace(debian('util-linux', 'setpriv', 'su', 'nsenter', 'chroot'), full=False),
+    'util-linux': debian('util-linux', 'setpriv', 'su', 'nsenter', 'chroot'),
     'wordpress': debian('wordpress', '/usr/share/wordpress'),
     'wrk': debian('wrk', 'wrk'),
     **{f'python{version}': python(version) for version in SUPPORTED_PYTHONS},

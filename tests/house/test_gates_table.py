@@ -1,0 +1,58 @@
+"""The table of gates is the only place that knows what holds in which release, and it has no idle row."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from kcore.features.gates import gates_of
+from kcore.features.table import GATES, OLDEST, RULES, Gate
+from scripts.imports import ROOT
+from tests.support.modules import ALL
+
+INSIDE = ('kcore.features.table', 'kcore.features.gates', 'kcore.features.choice')
+OUTSIDE = {name: path for name, path in ALL.items() if name not in INSIDE}
+_NUMBER = re.compile(r"gates\.minor|\b(NEWEST|OLDEST)\b|'v?1\.3\d")
+_ORDER = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
+
+
+def comparisons(source: str) -> Iterator[str]:
+    """The comparisons that have a release's number in them, or that order releases."""
+    if _NUMBER.search(source) or 'gates.release' in source:
+        for node in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Compare)):
+            text, orders = ast.unparse(node), any(isinstance(op, _ORDER) for op in node.ops)
+            if _NUMBER.search(text) or (orders and 'gates.release' in text):
+                yield text
+
+
+def test_no_code_outside_the_table_compares_release_numbers() -> None:
+    assert [(name, text) for name, path in OUTSIDE.items() for text in comparisons(path.read_text())] == []
+
+
+@pytest.mark.parametrize(
+    'source', ['self.gates.minor >= 35', "gates.release == '1.33'", 'gates.release < b', 'n == NEWEST']
+)
+def test_a_comparison_of_releases_is_found(source: str) -> None:
+    assert [*comparisons(source)] == [source]
+
+
+def test_each_row_is_asked_for_or_is_plainly_always_open_and_each_question_has_a_row() -> None:
+    source, rows = ''.join(path.read_text() for path in OUTSIDE.values()), GATES | RULES
+    roles = ''.join(path.read_text() for path in (ROOT / 'kapi/authz/roles').glob('*.yaml'))
+    assert [n for n, gate in rows.items() if gate != Gate(0) and repr(n) not in source and f': {n}' not in roles] == []
+    assert {*re.findall(r"\bgates\.is_open\('([^']+)'\)", source)} <= rows.keys()
+
+
+def test_no_rule_is_settable_or_always_open() -> None:
+    assert [
+        n for n, g in RULES.items() if g.settable or (g.opens is not None and g.opens <= OLDEST and not g.closes)
+    ] == []
+
+
+def test_the_gates_in_the_examples_of_the_page_can_be_set_in_their_release() -> None:
+    examples = re.findall(r'(1\.\d\d)\b.*feature.gates\W+(\w+=\w+)', (ROOT / 'docs/releases.md').read_text())
+    assert len(examples) == 2
+    assert all(gates_of(release, [setting]).changed for release, setting in examples)

@@ -1,0 +1,91 @@
+"""The lock files name every package that an install needs: `scripts/bootstrap.py` installs them without resolving."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from importlib.metadata import PackageNotFoundError, distribution
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from kcore import __version__
+from tests.support.paths import ROOT
+
+
+def locked(text: str) -> dict[str, str]:
+    """Name → version of what this interpreter installs from a lock file."""
+    found = {}
+    for line in text.splitlines():
+        if not line or line[0] in ' #':
+            continue
+        requirement = Requirement(line.rstrip('\\ '))
+        if requirement.marker is None or requirement.marker.evaluate():
+            found[canonicalize_name(requirement.name)] = str(requirement.specifier).removeprefix('==')
+    return found
+
+
+def missing(wanted: list[Requirement], lock: dict[str, str]) -> list[str]:
+    """What `wanted`, and what that needs in turn, asks for and `lock` has not, or has in another version."""
+    problems, seen, waiting = [], set[tuple[str, str]](), [(r, frozenset({''})) for r in wanted]
+    while waiting:
+        requirement, extras = waiting.pop()
+        if requirement.marker is not None and not any(requirement.marker.evaluate({'extra': e}) for e in extras):
+            continue
+        name = canonicalize_name(requirement.name)
+        if name not in lock or not requirement.specifier.contains(lock[name], prereleases=True):
+            problems.append(f'{requirement} (locked: {lock.get(name)})')
+            continue
+        for extra in {'', *requirement.extras}:
+            if (name, extra) not in seen:
+                seen.add((name, extra))
+                try:
+                    needs = distribution(name).requires or ()
+                except PackageNotFoundError:
+                    problems.append(f'{name} is not installed')
+                    continue
+                waiting += [(Requirement(r), frozenset({extra})) for r in needs]
+    return problems
+
+
+@pytest.mark.parametrize('name', ['requirements.lock', 'requirements-dev.lock'])
+def test_a_lock_file_names_all_that_its_packages_need(name: str) -> None:
+    lock = locked((ROOT / name).read_text())
+    assert lock
+    assert missing([Requirement(f'{package}=={version}') for package, version in lock.items()], lock) == []
+
+
+def test_a_missing_package_is_found_even_if_only_an_extra_needs_it() -> None:
+    lock = locked((ROOT / 'requirements-dev.lock').read_text())
+    assert missing([Requirement('httpx2[http2]')], lock) == []
+    del lock['h2']
+    assert [p.split('<')[0].split('>')[0] for p in missing([Requirement('httpx2[http2]')], lock)] == ['h2']
+
+
+def test_the_change_log_begins_with_the_version_of_the_package() -> None:
+    first = next(line for line in (ROOT / 'CHANGELOG.md').read_text().splitlines() if line.startswith('## '))
+    assert first == f'## {__version__}'
+
+
+@pytest.mark.parametrize('name', ['requirements-dev.lock', 'requirements-mutation.lock', 'requirements-site.lock'])
+def test_users_get_the_versions_that_were_tested_and_documented(name: str) -> None:
+    users = locked((ROOT / 'requirements.lock').read_text())
+    assert users.items() - locked((ROOT / name).read_text()).items() == set()
+
+
+@pytest.mark.parametrize('name', ['mutation', 'site'])
+def test_only_the_lock_of_a_group_has_its_packages(name: str) -> None:
+    group = tomllib.loads((ROOT / 'pyproject.toml').read_text())['dependency-groups'][name]
+    names = {canonicalize_name(Requirement(line).name) for line in group}
+    assert names <= locked((ROOT / f'requirements-{name}.lock').read_text()).keys()
+    assert names & locked((ROOT / 'requirements-dev.lock').read_text()).keys() == set()
+
+
+@pytest.mark.parametrize('lock', sorted(ROOT.glob('requirements*.lock')), ids=lambda lock: lock.name)
+def test_a_lock_has_hashes_and_names_no_host(lock: Path) -> None:
+    text = lock.read_text()
+    entries = [line for line in text.replace('\\\n', '').splitlines() if line[:1].isalnum()]
+    assert [entry for entry in entries if '--hash=sha256:' not in entry] == []
+    assert re.findall(r'\S*://\S*', text) == []

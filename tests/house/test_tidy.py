@@ -1,0 +1,305 @@
+"""House rules as tests: allowed imports, no time, randomness or files outside `Env`, and size limits.
+
+Each rule is a function over source text, so that the rules themselves are tested below with text that breaks them.
+"""
+
+from __future__ import annotations
+
+import ast
+import tomllib
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cache, cached_property
+from pathlib import Path
+
+import pytest
+
+import kcore.released
+import knode
+from scripts.imports import PACKAGES, ROOT, Graph, circles, folder_of, imported, room_graph
+from tests.support.modules import ALL
+
+MAY_IMPORT: Mapping[str, set[str]] = {
+    'kcore': set(),
+    'kstore': {'kcore'},
+    'kclient': {'kcore'},
+    'kapi': {'kcore'},
+    'kcontrol': {'kclient', 'kcore'},
+    'knode': {'kclient', 'kcore'},
+    'kingress': {'kclient', 'kcore'},
+    'kctl': set(PACKAGES) - {'kubeling'},
+    'kubeling': set(PACKAGES),
+}
+DOORS = {('kapi.storage.kstore', 'kstore'), ('kingress.dial', 'knode'), ('kingress.endpoints', 'knode')}
+"""The exceptions to the layers: the API server's one import of the store, and the ingress's of the node agent."""
+STRATA = tomllib.loads((ROOT / 'tests' / 'house' / 'tidy_strata.toml').read_text())
+DEPTHS = {
+    f'{package}.{part}': depth
+    for package, lines in STRATA.items()
+    for depth, line in enumerate(lines)
+    for part in line.split()
+}
+
+AMBIENT = {
+    'time.time', 'time.monotonic', 'time.perf_counter', 'time.sleep', 'time.time_ns', 'time.monotonic_ns',
+    'random.random', 'random.randint', 'random.choice', 'random.uniform', 'random.shuffle', 'random.Random',
+    'random.sample', 'uuid.uuid4', 'uuid.uuid1', 'os.urandom', 'secrets.token_bytes', 'secrets.token_hex',
+    'secrets.token_urlsafe', 'secrets.choice', 'datetime.now', 'datetime.utcnow', 'datetime.datetime.now',
+    'datetime.datetime.utcnow', 'date.today', 'open', 'io.open',
+}  # fmt: skip
+AMBIENT_FILES = {'read_text', 'write_text', 'read_bytes', 'write_bytes'}
+MAY_BE_AMBIENT = ('kcore.env', 'kcore.sim')
+AMBIENT_EXCEPTIONS: Mapping[str, str] = {
+    'knode.runtime.shim': 'the pause process outlives the agent and starts in milliseconds: it has no Env',
+    'knode.node.linux.host': 'it is the Env of the shim',
+    'knode.standins': 'what runs inside containers is a program like any other',
+    'knode.images': 'what runs inside containers is a program like any other',
+    'kctl.machines.sealing': 'keys must be secret, so they cannot come from a seed',
+    'kstore.door.auth': 'the key that signs tokens must be secret',
+    'kstore.member.access': 'what proves a peer must be secret',
+    'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',
+    'kctl.api.gateway': 'its token must be secret',
+    'kctl.testing': 'it makes the Env of each component',
+    'kctl.seeds': 'it draws the seeds and the start time, from which each Env is made',
+    'kctl.api.jointokens': 'a join token must be secret, so no seed may bring it back',
+}
+PURE = (
+    'kstore.raft', 'kstore.mvcc', 'kcore.meta', 'kclient.reflector', 'kcontrol.scheduler.plugins',
+    'kapi.registry.strategy', 'kapi.registry.kind', 'kapi.kinds', 'kcore.logql', 'kcore.contracts',
+    'kctl.machines.decision',
+)  # fmt: skip
+IO_MODULES = {'asyncio', 'socket', 'subprocess', 'threading', 'aiohttp', 'selectors', 'ssl'}
+LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}
+FUNCTION_LINES_MAX = 70
+CLASS_LINES_MAX = 300
+
+
+@dataclass(frozen=True)
+class Module:
+    name: str
+    tree: ast.Module
+
+    @cached_property
+    def nodes(self) -> list[ast.AST]:
+        return list(ast.walk(self.tree))
+
+    @property
+    def package(self) -> str:
+        return self.name.partition('.')[0]
+
+
+def parse(name: str, text: str) -> Module:
+    return Module(name, ast.parse(text))
+
+
+MOVED = kcore.released.MOVED | knode.MOVED
+IMPORTABLE = ALL.keys() | MOVED.keys()
+
+
+@cache
+def module(name: str) -> Module:
+    return parse(name, ALL[name].read_text())
+
+
+@cache
+def imports(m: Module) -> tuple[str, ...]:
+    return tuple(imported(m.tree, folder_of(m.name, ALL.get(m.name, Path())), IMPORTABLE))
+
+
+def part_of(name: str) -> str | None:
+    """The longest name in the strata that contains this module."""
+    while name and name not in DEPTHS:
+        name = name.rpartition('.')[0]
+    return name or None
+
+
+def stratum_breaks(m: Module) -> Iterator[str]:
+    if m.package not in STRATA or m.name == m.package:
+        return
+    own = part_of(m.name)
+    if own is None:
+        yield f'{m.name} has no place in tests/house/tidy_strata.toml'
+        return
+    for target in imports(m):
+        part = part_of(target) if target.startswith(f'{m.package}.') else None
+        if part is not None and part != own and DEPTHS[part] <= DEPTHS[own]:
+            yield f'{m.name} imports {target}, which is not below it in tests/house/tidy_strata.toml'
+
+
+def layer_breaks(m: Module) -> Iterator[str]:
+    allowed = MAY_IMPORT[m.package] | {m.package}
+    for target in imports(m):
+        package = target.partition('.')[0]
+        door = any(m.name == source and package == into for source, into in DOORS)
+        if package in PACKAGES and package not in allowed and not door:
+            yield f'{m.name} imports {target}'
+
+
+def old_paths(m: Module) -> Iterator[str]:
+    """Find imports by a released module path, which would hide an arrow from the other rules."""
+    return (f'{m.name} imports {target}, which has moved' for target in imports(m) if target in MOVED)
+
+
+def ambient_calls(m: Module) -> Iterator[str]:
+    if m.name.startswith(MAY_BE_AMBIENT) or m.name.startswith(tuple(AMBIENT_EXCEPTIONS)):
+        return
+    for node in m.nodes:
+        if not isinstance(node, ast.Call):
+            continue
+        called = ast.unparse(node.func)
+        file_call = isinstance(node.func, ast.Attribute) and node.func.attr in AMBIENT_FILES
+        file_call = file_call and 'resources.files(' not in called  # data shipped inside a package is code
+        if called in AMBIENT or file_call:
+            yield f'{m.name}:{node.lineno} calls {called}'
+
+
+def impure(m: Module) -> Iterator[str]:
+    plan = m.name.startswith('kcontrol.controllers.') and m.name.endswith('.plan')
+    if not plan and not any(m.name == p or m.name.startswith(p + '.') for p in PURE):
+        return
+    for target in imports(m):
+        if target.partition('.')[0] in IO_MODULES:
+            yield f'{m.name} imports {target}'
+    for node in m.nodes:
+        if isinstance(node, ast.AsyncFunctionDef):
+            yield f'{m.name}:{node.lineno} has async def {node.name}'
+
+
+def loose_tasks(m: Module) -> Iterator[str]:
+    if m.name == 'kcore.tasks' or m.name.startswith('kcore.sim'):
+        return
+    for node in m.nodes:
+        if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
+            called = ast.unparse(node.func)
+            if called in {'asyncio.create_task', 'asyncio.ensure_future', 'loop.create_task', 'self._loop.create_task'}:
+                yield f'{m.name}:{node.lineno} calls {called}'
+
+
+def formatted_events(m: Module) -> Iterator[str]:
+    for node in m.nodes:
+        if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute) or not node.args:
+            continue
+        logger = ast.unparse(node.func.value)
+        is_log = node.func.attr in LOG_METHODS and logger in {'log', 'self._log', 'self.log', 'logger'}
+        if is_log and not isinstance(node.args[0], ast.Constant):
+            yield f'{m.name}:{node.lineno} logs an event that is not a constant'
+
+
+def long_functions(m: Module) -> Iterator[tuple[str, int]]:
+    for node in m.nodes:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            first = node.body[0]
+            docstring = isinstance(first, ast.Expr) and isinstance(first.value, ast.Constant)
+            start = node.body[1].lineno if docstring and len(node.body) > 1 else first.lineno
+            lines = (node.end_lineno or start) - start + 1
+            if lines > FUNCTION_LINES_MAX:
+                yield f'{m.name}.{node.name}', lines
+
+
+def long_classes(m: Module) -> Iterator[tuple[str, int]]:
+    for node in m.nodes:
+        if isinstance(node, ast.ClassDef) and (lines := (node.end_lineno or 0) - node.lineno + 1) > CLASS_LINES_MAX:
+            yield f'{m.name}.{node.name}', lines
+
+
+def undescribed(m: Module) -> Iterator[str]:
+    if not ast.get_docstring(m.tree):
+        yield f'{m.name} does not say what it is'
+
+
+@pytest.mark.parametrize(
+    'rule', [layer_breaks, stratum_breaks, old_paths, ambient_calls, impure, loose_tasks, formatted_events, undescribed]
+)
+def test_every_module_keeps_a_house_rule(rule: Callable[[Module], Iterator[str]]) -> None:
+    assert [broken for name in ALL for broken in rule(module(name))] == []
+
+
+def graph_of(package: str) -> Graph:
+    return {name: set(imports(module(name))) for name in ALL if name.partition('.')[0] == package}
+
+
+def test_no_files_import_each_other_in_a_circle_outside_raft() -> None:
+    graph = {name: targets & ALL.keys() for package in PACKAGES for name, targets in graph_of(package).items()}
+    assert not [circle for circle in circles(graph) if not all(n.startswith('kstore.raft.') for n in circle)]
+
+
+@pytest.mark.parametrize('package', ['kcore', 'kctl', 'knode'])
+def test_no_folders_import_each_other_in_a_circle_at_any_depth(package: str) -> None:
+    graph = graph_of(package)
+    folders = {name.rpartition('.')[0] for name in graph} - {''}
+    assert not {folder: found for folder in folders if (found := circles(room_graph(graph, folder)))}
+
+
+def test_the_node_agent_has_at_most_a_dozen_rooms() -> None:
+    assert len(room_graph(graph_of('knode'), 'knode')) <= 12
+
+
+def test_the_pods_know_no_runtime_driver_but_by_its_interface() -> None:
+    drivers = {'knode.runtime.process', 'knode.runtime.simulated'}
+    assert not [name for name, targets in graph_of('knode').items() if '.pods.' in name and targets & drivers]
+
+
+def test_the_strata_name_only_modules_that_exist() -> None:
+    assert not DEPTHS.keys() - ALL.keys()
+
+
+@pytest.mark.parametrize('rule', [long_functions, long_classes])
+def test_functions_and_classes_do_not_grow(rule: Callable[[Module], Iterator[tuple[str, int]]]) -> None:
+    path = ROOT / 'tests' / 'house' / f'tidy_{rule.__name__}.txt'
+    listed = dict(line.rsplit(' ', 1) for line in path.read_text().splitlines() if line and line[0] != '#')
+    ratchet = {name: int(lines) for name, lines in listed.items()}
+    found = {name: lines for m in map(module, ALL) for name, lines in rule(m)}
+    grown = {name: lines for name, lines in found.items() if lines > ratchet.get(name, 0)}
+    assert not grown, f'longer than the limit, and than {path.name} allows'
+    assert not set(ratchet) - set(found), f'these are short now: remove them from {path.name}'
+
+
+def dials_out(text: str) -> bool:
+    """Whether a program of ours may start a cluster that takes images from public registries."""
+    return "'-m', 'kctl'" in text and not any(word in text for word in ('OFFLINE', '.environment'))
+
+
+@pytest.mark.parametrize('folder', ['tests', 'bench', 'scripts'])
+def test_no_cluster_of_ours_asks_a_public_registry(folder: str) -> None:
+    assert dials_out("run([sys.executable, '-m', 'kctl', 'cluster', 'up'])")
+    mine = Path(__file__)
+    assert not [str(p) for p in (ROOT / folder).rglob('*.py') if p != mine and dials_out(p.read_text())]
+
+
+BROKEN: tuple[tuple[str, str, object], ...] = (
+    ('kapi.app', 'from kstore.client import StoreClient', layer_breaks),
+    ('kcore.x', 'import kstore', layer_breaks),
+    ('knode.x', 'import kcontrol.manager', layer_breaks),
+    ('kstore.raft.core', 'from kstore.replication import wal', stratum_breaks),
+    ('kstore.member.leader', 'from . import router', stratum_breaks),
+    ('kstore.client.calls', 'import kstore.member.tickets', stratum_breaks),
+    ('kcontrol.health', 'if TYPE_CHECKING:\n    from kcontrol.manager import Manager', stratum_breaks),
+    ('knode.runtime.x', 'def f():\n    import knode.pods.worker', stratum_breaks),
+    ('kapi.storage.x', 'from kapi import server', stratum_breaks),
+    ('kapi.x', 'from kcore.meta import users', old_paths),
+    ('kapi.unplaced', '', stratum_breaks),
+    ('kapi.x', '', undescribed),
+    ('kapi.x', 'class C:\n' + '    x = 1\n' * CLASS_LINES_MAX, long_classes),
+    ('kapi.x', 'import time\ntime.monotonic()', ambient_calls),
+    ('kapi.x', 'from pathlib import Path\nPath("x").read_text()', ambient_calls),
+    ('kstore.raft.core', 'import asyncio', impure),
+    ('kcontrol.controllers.job.plan', 'async def f(): ...', impure),
+    ('kapi.x', 'import asyncio\nasyncio.create_task(x)', loose_tasks),
+    ('kapi.x', 'log.info(f"made {n}")', formatted_events),
+)
+
+
+@pytest.mark.parametrize(
+    ('name', 'text', 'rule'), BROKEN, ids=lambda value: str(getattr(value, '__name__', value))[:40]
+)
+def test_each_house_rule_finds_an_example_that_breaks_it(name: str, text: str, rule: object) -> None:
+    assert list(rule(parse(name, text)))  # type: ignore[operator]
+
+
+def test_the_one_permitted_import_of_kstore_in_kapi_is_allowed() -> None:
+    assert not list(layer_breaks(parse('kapi.storage.kstore', 'from kstore.client import StoreClient')))
+
+
+def test_a_long_function_is_found() -> None:
+    body = 'def f():\n' + '    x = 1\n' * (FUNCTION_LINES_MAX + 1)
+    assert [name for name, _ in long_functions(parse('kapi.x', body))] == ['kapi.x.f']

@@ -1,0 +1,115 @@
+"""Smoke tests of every benchmark, so that none rots."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from bench import control_plane, goals, store
+from bench.common import CannotRun, Settings
+from bench.figures import Figures, Result
+from tests.support.paths import ROOT
+
+
+def bench(*argv: str) -> list[dict[str, object]]:
+    done = subprocess.run(
+        [sys.executable, '-m', 'bench', *argv, '--smoke', '--seconds', '0.1'],
+        cwd=ROOT, capture_output=True, text=True, check=False, timeout=120,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stderr
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+NAMES = 'put watch get cas lease failover schedule authz chain definitions fairness cluster footprint scale proxy logs'
+
+
+@pytest.mark.parametrize('name', NAMES.split())
+def test_a_benchmark_runs_and_prints_figures(name: str):
+    figures = bench(name)
+    assert figures
+    for figure in figures:
+        assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
+
+
+def test_the_benchmark_of_the_control_plane_counts_the_writes_of_each_operation():
+    cases = ('deployments', 'get-pods/json-http1', 'list-custom/json-http2', 'watch-pods/protobuf-http2')
+    figures = bench('control-plane', *(f'--case={case}' for case in cases))
+    writes = {figure['case']: figure['value'] for figure in figures if figure['metric'] == 'writes'}
+    assert writes.keys() == set(cases)
+    assert writes['deployments'] >= 3, 'a pod is created, is bound, and gets an Event'
+    assert writes['watch-pods/protobuf-http2'] >= 0.2, 'five watchers share a write'
+
+
+def test_a_comparison_without_the_programs_of_kubernetes_says_how_to_install_them(tmp_path: Path):
+    with pytest.raises(CannotRun, match=r'^kube-apiserver is not in .*micromamba create'):
+        control_plane.run(Settings(kubernetes=True, programs=tmp_path))
+
+
+@pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod', 'applications'])
+def test_the_growth_benchmark_compares_two_sizes(case: str):
+    assert f'{case}/growth' in {figure['case'] for figure in bench('growth', f'--case={case}')}
+
+
+@pytest.mark.needs('nginx', 'wrk', 'h2load')
+def test_the_ingress_benchmark_compares_with_nginx():
+    figures = {figure['metric']: figure for figure in bench('ingress')}
+    assert figures['requests_per_s']['value'] > 0 < figures['requests_per_s']['peer_value']
+    assert figures['errors']['value'] == 0
+
+
+@pytest.mark.needs('busybox', 'nginx', 'wrk', 'userns')
+def test_the_image_benchmark_pulls_builds_and_starts_a_container():
+    figures = bench('images', '--case=pull', '--case=build', '--case=start')
+    measured = {figure['case'] for figure in figures if figure['value']}
+    assert {'pull and unpack', 'rebuild', 'start, plain process', 'start, image container'} <= measured
+
+
+@pytest.mark.needs('busybox', 'gosu', 'postgres', 'userns')
+def test_the_benchmark_of_a_saved_cluster_queries_the_database_of_a_copy():
+    assert 'query_s' in {figure['metric'] for figure in bench('saved') if figure['value']}
+
+
+@pytest.mark.needs('chromium')
+def test_the_dashboard_benchmark_opens_a_list():
+    assert {'first_rows_ms', 'heap_mb'} <= {figure['metric'] for figure in bench('dashboard') if figure['value']}
+
+
+@pytest.mark.needs('etcd')
+@pytest.mark.parametrize(('name', 'protocol'), [('watch', 'etcd'), ('lease', 'native')])
+def test_a_comparison_names_peer_value_and_ratio(name: str, protocol: str):
+    compared = [f for f in bench(name, '--vs', 'etcd', '--protocol', protocol) if 'peer' in f]
+    assert compared
+    for figure in compared:
+        assert str(figure['peer']).startswith('etcd 3.')
+        assert isinstance(figure['peer_value'], float | int)
+        assert 'ratio' in figure
+
+
+@pytest.mark.needs('etcd')
+def test_the_move_benchmark_goes_both_ways():
+    assert [figure['metric'] for figure in bench('move') if figure['value']] == ['to_etcd_s', 'back_s']
+
+
+def test_the_table_of_the_store_says_which_targets_are_met() -> None:
+    def figures(**values: float) -> Figures:
+        found = Figures()
+        found.add(**values)
+        return found
+
+    results = [
+        Result(
+            'put', '100 clients', figures(ops_per_s=900, p99_ms=10), ('etcd 3.5.1', figures(ops_per_s=1000, p99_ms=20))
+        ),
+        Result('failover', goals.FAILOVER, figures(median_ms=90), ('etcd 3.5.1', figures(median_ms=1200))),
+        Result('cas', '16 contenders', figures(wins_per_s=800), None),
+    ]
+    assert store.table(results)[2:] == [
+        '| put, 100 clients | ops_per_s | ≥ 1× | 900.0 | 1,000.0 (etcd 3.5.1) | 0.90 | **no** |',
+        '| put, 100 clients | p99_ms | ≤ 1× | 10.0 | 20.0 (etcd 3.5.1) | 0.50 | yes |',
+        '| cas, 16 contenders | wins_per_s | ≥ 4× | 800.0 | – | – | – |',
+        '| failover, kill -9 leader, 20 trials | median_ms | ≤ 500 | 90.0 | 1,200.0 (etcd 3.5.1) | 0.07 | yes |',
+    ]

@@ -1,0 +1,103 @@
+"""`kctl cluster run`: what the command gets, what its caller gets, and that nothing is left."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import psutil
+import pytest
+
+from kcore.env import Env
+from kctl.local.processes import survivors
+from kctl.verbs import cluster_run
+from knode.runtime import cgroups
+from tests.support.clusters import command_line
+from tests.support.paths import ROOT
+
+OFFLINE = '--image-sources=catalogue'
+ORPHAN = '(setsid sleep 600 & echo $!)'
+
+
+@pytest.fixture
+def start(tmp_path):
+    """Starts `kctl cluster run ARGS`, and checks at the end that it has left no file."""
+    (home := tmp_path / 'home').mkdir()
+    env = {**os.environ, 'TMPDIR': str(home), 'HOME': str(home), 'KUBERNETES_SERVICE_HOST': '127.0.0.1'}
+
+    def started(*args):
+        argv, pipe = [sys.executable, '-m', 'kctl', 'cluster', 'run', OFFLINE, *args], subprocess.PIPE
+        process = subprocess.Popen(argv, env=env, stdin=pipe, stdout=pipe, stderr=pipe, text=True, process_group=0)
+        stack.callback(stack.enter_context(process).kill)
+        return process
+
+    with ExitStack() as stack:
+        yield started
+    assert list(home.iterdir()) == []
+
+
+def family(process):
+    """All processes of a `cluster run`, once its command has printed the id of its orphan."""
+    orphan = process.stdout.readline()
+    assert orphan, process.stderr.read()
+    return [psutil.Process(int(orphan)), *psutil.Process(process.pid).children(recursive=True)]
+
+
+def test_the_documented_fault_rule_works_and_the_exit_code_is_passed_on(start, tmp_path):
+    script = re.search(r'```sh\n(.*?)```', (ROOT / 'docs/fault-rules.md').read_text(), re.DOTALL)[1]
+    report = 'echo "[$USE_EXISTING_CLUSTER,$KUBERNETES_SERVICE_HOST]"'
+    process = start('--nodes=1', f'--logs={tmp_path}/logs', 'sh', '-ec', f'{ORPHAN}; read n; {script}{report}; exit $n')
+    processes = family(process)
+    out, err = process.communicate('7\n')
+    assert process.returncode == 7, err
+    assert re.search(r'(?s)first attempt failed.*demo created.*flaky +Exhausted +[12] +1 .*\[true,\]', out)
+    assert survivors(processes, 0) == []
+    assert 'a fault rule is in effect' in (tmp_path / 'logs/api-1.log').read_text()
+
+
+def test_sigkill_leaves_no_command_and_no_pod(start):
+    pod = 'kubectl run p --image=busybox -- sleep 601; kubectl wait --for=condition=Ready pod/p --timeout=90s'
+    process = start(
+        '--nodes=1', '--', 'sh', '-ec', f'({pod}) >&2; {ORPHAN}; echo $KUBELING_RUN_DIR; exec env -i sleep 600'
+    )
+    processes = family(process)
+    assert any(command_line(one).endswith('sleep 601') for one in processes)
+    groups = cgroups.automatic(Env.real(), Path(process.stdout.readline().strip(), 'node-1')).roots.values()
+    for group in groups:  # as for a container of an image with limits
+        (group / 'pod1' / 'c').mkdir(parents=True, exist_ok=True)
+    process.kill()
+    assert survivors(processes, 60) == []
+    assert not any(group.exists() for group in groups)
+
+
+def test_the_command_can_use_the_cluster_after_a_signal(start):
+    script = f'trap "kubectl get nodes -o name; kill -USR1 $$" TERM; {ORPHAN}; while sleep 0.1; do :; done'
+    process = start('--pods=simulated', 'sh', '-c', script)
+    processes = family(process)
+    process.terminate()
+    assert process.communicate() == ('node/node-1\nnode/node-2\n', '')
+    assert process.returncode == 128 + signal.SIGUSR1
+    assert survivors(processes, 0) == []
+
+
+@pytest.mark.parametrize(
+    ('args', 'code', 'message'),
+    [(['no-such-program'], 127, 'command not found'), (['--nodes=-1', 'true'], 125, '--nodes')],
+)
+def test_a_usage_error_is_printed_as_one_line(start, args, code, message):
+    process = start(*args)
+    assert re.fullmatch(f'kubeling: .*{message}.*\n', process.communicate()[1])
+    assert process.returncode == code
+
+
+@pytest.mark.parametrize('name', ['examples/ci/github.yaml', 'examples/ci/gitlab.yaml', 'docs/cluster-run.md'])
+def test_the_published_command_lines_parse(name):
+    lines = re.findall(r'kctl cluster run (.*-- .*)', (ROOT / name).read_text())
+    programs = {cluster_run.run.make_context('run', shlex.split(line)).params['command'][0] for line in lines}
+    assert {'go'} <= programs <= {'go', 'mvn', 'cargo'}

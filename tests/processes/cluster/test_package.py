@@ -1,0 +1,141 @@
+"""The package, as `pip install` gives it: built, installed without the checkout, and used for a cluster."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import venv
+from collections.abc import Callable, Iterator
+from importlib.metadata import Distribution, distribution
+from pathlib import Path
+from zipfile import ZipFile
+
+import pytest
+from packaging.requirements import Requirement
+
+from kcore import __version__
+from tests.support.clusters import PACKAGED, LocalCluster
+from tests.support.manual.pages import DOCS, blocks
+from tests.support.manual.shell import replay
+from tests.support.paths import ROOT
+
+BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
+
+
+def build(source: Path, kind: str, into: Path) -> Path:
+    """The file that `pip` or `build` would make of a source tree."""
+    into.mkdir(exist_ok=True)
+    argv = [sys.executable, '-c', BUILD, f'build_{kind}', str(into)]
+    done = subprocess.run(argv, cwd=source, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return next(into.iterdir())
+
+
+def needed(requirement: str, seen: set[str], extra: str = '') -> Iterator[str]:
+    """The distributions that an installer would fetch."""
+    wanted = Requirement(requirement)
+    if wanted.name in seen or (wanted.marker is not None and not wanted.marker.evaluate({'extra': extra})):
+        return
+    seen.add(wanted.name)
+    yield wanted.name
+    for further in distribution(wanted.name).requires or ():
+        yield from needed(further, seen)
+
+
+def provide(site: Path, requirements: list[str], extra: str = '') -> None:
+    """Install by links what the package asks for, and nothing else of this environment."""
+    seen: set[str] = set()
+    for name in (n for r in requirements for n in needed(r, seen, extra)):
+        for file in distribution(name).files or ():
+            top = Path(str(file)).parts[0]
+            if top not in ('..', '__pycache__') and not (site / top).exists():
+                (site / top).symlink_to(distribution(name).locate_file(top))
+
+
+@pytest.fixture(scope='module')
+def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp('source')
+    for name in PACKAGED:
+        shutil.copytree(ROOT / name, folder / name, symlinks=True, ignore=shutil.ignore_patterns('__pycache__'))
+    shutil.copytree(DOCS, folder / 'docs')
+    for name in ('pyproject.toml', 'README.md', 'CHANGELOG.md', 'LICENSE', '.gitignore'):
+        shutil.copy(ROOT / name, folder)
+    return folder
+
+
+@pytest.fixture(scope='module')
+def wheel(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The wheel, built from the source distribution, which shows that this is complete."""
+    folder = tmp_path_factory.mktemp('package')
+    (folder / 'unpacked').mkdir()
+    subprocess.run(['tar', '-xf', build(source, 'sdist', folder / 'sdist'), '-C', folder / 'unpacked'], check=True)
+    return build(next((folder / 'unpacked').iterdir()), 'wheel', folder / 'wheel')
+
+
+@pytest.fixture
+def git_url(source: Path, tmp_path: Path) -> str:
+    git = [
+        'git',
+        f'--git-dir={tmp_path / "git"}',
+        '--work-tree=.',
+        '-c',
+        'user.name=a',
+        '-c',
+        'user.email=a@example.com',
+    ]
+    for args in (['init'], ['add', '.'], ['commit', '--message=All files']):
+        subprocess.run([*git, *args], cwd=source, env={'PATH': os.environ['PATH']}, capture_output=True, check=True)
+    return f'git+{(tmp_path / "git").as_uri()}'
+
+
+def install(origin: object, environment: Path) -> None:
+    """As `pip install 'kubeling[test]'` into a new environment, but without an index."""
+    venv.create(environment, with_pip=False, symlinks=True)
+    site = next(environment.glob('lib/python*/site-packages'))
+    provide(site, ['setuptools'])
+    pip = [sys.executable, '-m', 'pip', '--python', str(environment / 'bin' / 'python'), '--disable-pip-version-check']
+    offline = ['--no-index', '--no-deps', '--no-build-isolation']
+    subprocess.run([*pip, 'install', '--quiet', *offline, str(origin)], check=True)
+    provide(site, Distribution.at(next(site.glob('kubeling-*.dist-info'))).requires or [], extra='test')
+
+
+def test_the_package_has_the_licence_the_example_and_its_version(wheel: Path) -> None:
+    names = ZipFile(wheel).namelist()
+    assert 'kctl/examples/hello.yaml' in names
+    assert {f.relative_to(ROOT).as_posix() for f in (ROOT / 'kapi/ui/static').rglob('*.*')} <= set(names)
+    assert {f'kctl/manual/{page.relative_to(ROOT)}' for page in DOCS.rglob('*.md')} <= set(names)
+    assert any(name.endswith('licenses/LICENSE') for name in names)
+    assert f'-{__version__}-' in wheel.name
+    assert not [name for name in names if name.startswith(('tests', 'scripts', 'bench'))]
+
+
+@pytest.mark.needs('curl', 'git')
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize('origin', ['wheel', 'git_url'])
+def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster(
+    origin: str, request: pytest.FixtureRequest, new_cluster: Callable[[], LocalCluster], tmp_path: Path
+) -> None:
+    install(request.getfixturevalue(origin), tmp_path / 'env')
+    cluster, work = new_cluster(), tmp_path / 'work'
+    cluster.data = work / '.kubeling'
+    cluster.data.mkdir(parents=True)
+    (cluster.data / 'kubeling.yaml').write_text(f'port-base: {cluster.port_base}')
+    cluster.settings = {'PATH': f'{tmp_path / "env" / "bin"}:{os.defpath}', 'KUBECONFIG': ''}
+
+    def typed(command: str) -> str:
+        return cluster.run('sh', '-c', f'cd {shlex.quote(str(work))}\n{command}').stdout
+
+    assert typed('kctl help install').startswith('# Installation\n')
+    assert typed('kctl help changelog').startswith('# Change')
+    assert '| `--pods` |' in typed('kctl help flags')
+    [test] = blocks((ROOT / 'README.md').read_text(), 'python')
+    (work / 'test_web.py').write_text(test)
+    assert ' 1 passed' in typed('python -m pytest')
+    _, start, *rest = (DOCS / 'first-cluster.md').read_text().split('\n## ')
+    replay(start, typed)
+    if origin == 'wheel':  # once is enough for the rest of the page
+        replay(''.join(rest), typed)
+        assert os.listdir(cluster.data) == ['kubeling.yaml']

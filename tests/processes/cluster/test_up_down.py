@@ -1,0 +1,124 @@
+"""The newcomer's commands: up, up again, down, and the obvious mistakes."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import shutil
+import socket
+import sys
+from collections.abc import Callable
+
+import psutil
+
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kctl.local.layout import Layout
+from kctl.local.processes import running
+from tests.support.clusters import LocalCluster
+
+AGENT_RSS_BYTES_MAX = (64 if sys.version_info < (3, 12) else 78) * 2**20
+"""The most resident memory that a node agent may have.
+
+Forked after the imports of the API server and the manager, an agent would take over 10 MiB more, and 4 MiB more with
+`cryptography`. Later Pythons are larger.
+"""
+
+
+def listening(host: str, port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((host, port)) == 0
+
+
+def test_up_runs_the_example_a_second_up_says_that_it_runs_and_down_leaves_nothing(
+    new_cluster: Callable[[], LocalCluster],
+) -> None:
+    cluster = new_cluster()
+    first = cluster.up('--example', 'hello')
+    assert 'The cluster is up after' in first.stderr
+    deployment = cluster.get('deployment', 'hello')
+    assert deployment['status']['availableReplicas'] == deployment['spec']['replicas']
+    layout = Layout.load(cluster.data, Env.real())
+    assert [where for where in cluster.listening() if not layout.owner(*where)] == []
+
+    again = cluster.up('--example', 'hello')
+    assert 'already runs' in again.stderr
+
+    cluster.down()
+    assert cluster.processes() == []
+    assert not listening('127.0.0.1', cluster.port_base + 3)
+    assert 'No cluster runs' in cluster.down().stderr
+
+
+def test_a_cluster_that_was_stopped_comes_back_with_its_objects(new_cluster: Callable[[], LocalCluster]) -> None:
+    cluster = new_cluster()
+    cluster.up('--example', 'hello')
+    uid = cluster.get('deployment', 'hello')['metadata']['uid']
+    cluster.down()
+    cluster.up('--example', 'hello')
+    assert cluster.get('deployment', 'hello')['metadata']['uid'] == uid
+
+
+def test_a_small_cluster_of_one_store_and_one_node_comes_up(new_cluster: Callable[[], LocalCluster]) -> None:
+    cluster = new_cluster()
+    cluster.up('--stores', '1', '--nodes', '1')
+    assert len(cluster.get('nodes')['items']) == 1
+    agent = psutil.Process(json.loads((cluster.data / 'run' / 'node-1.pid').read_text())['pid'])
+    assert agent.memory_info().rss < AGENT_RSS_BYTES_MAX
+    assert agent.children() == []
+
+
+def test_restart_replaces_the_processes_and_a_copy_of_the_kubeconfig_finds_the_cluster(new_cluster, tmp_path):
+    cluster = new_cluster()
+    cluster.up('--stores', '1', '--nodes', '1')
+    before = set(cluster.processes())
+    cluster.kctl('cluster', 'restart', '--data-dir', str(cluster.data), '--nodes', '2')
+    assert (len(cluster.get('nodes')['items']), before & set(cluster.processes())) == (2, set())
+    copy = shutil.copy(cluster.data / 'kubeconfig', tmp_path / 'copy')
+    assert f'logs are in {cluster.data}' in cluster.kctl(f'--kubeconfig={copy}', 'cluster', 'status').stdout
+
+
+def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_cluster):
+    cluster = new_cluster()
+    cluster.up('--stores', '1', '--nodes', '0', '--api-processes', '2')
+    port, tls = cluster.port_base + 3, load(cluster.data / 'kubeconfig', Env.real()).ssl_context()
+    servers = [running(Layout(cluster.data), f'api-{n}', Env.real()) for n in (1, 2)]
+    path = '/api/v1/namespaces/default/configmaps'
+    with contextlib.ExitStack() as stack:
+        clients = set()
+
+        def on_a_new_connection(method, path, body=None):
+            connection = http.client.HTTPSConnection('127.0.0.1', port, context=tls)
+            stack.callback(connection.close)
+            connection.request(method, path, body, {'Content-Type': 'application/json'})
+            clients.add(connection.sock.getsockname())
+            with connection.getresponse() as response:
+                return response.status
+
+        for n in range(16):
+            assert on_a_new_connection('POST', path, json.dumps({'metadata': {'name': f'c{n}'}})) == 201
+            assert on_a_new_connection('GET', f'{path}/c{n}') == 200
+        for server in servers:
+            assert clients & {connection.raddr for connection in server.net_connections()}
+        servers[0].kill()
+        servers[0].wait(30)
+        assert {on_a_new_connection('GET', f'{path}/c{n}') for n in range(16)} == {200}
+
+
+def test_a_taken_port_is_reported_in_one_sentence(new_cluster: Callable[[], LocalCluster]) -> None:
+    cluster = new_cluster()
+    with socket.socket() as taken:
+        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # connections of an earlier cluster may linger
+        taken.bind(('127.0.0.1', cluster.port_base + 3))
+        taken.listen()
+        refused = cluster.up(check=False)
+    assert refused.returncode == 1
+    assert f'127.0.0.1:{cluster.port_base + 3}, which is taken' in refused.stderr
+    assert len(refused.stderr.strip().splitlines()) == 1
+
+
+def test_a_store_of_zero_members_is_refused_by_the_name_of_the_flag(new_cluster: Callable[[], LocalCluster]) -> None:
+    refused = new_cluster().up('--stores', '0', check=False)
+    assert refused.returncode == 1
+    assert '--stores must be between' in refused.stderr

@@ -1,0 +1,59 @@
+"""Programs read their limits, with and without control groups."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcore.meta.gvk import PODS
+from tests.support.containers.limits import HEAP, READ, RESIZED, check_limits_usage_and_resize, limited
+
+
+async def test_a_container_reads_its_limits_its_usage_and_a_resize(pods):
+    await check_limits_usage_and_resize(pods)
+
+
+async def test_a_container_reads_the_limits_of_its_pod_and_their_resize(pods):
+    init = {'name': 'i', 'image': pods.registry.image('shell'), 'command': ['true']}
+    await pods.idle(initContainers=[init], **limited('256Mi', '1'))
+    assert pods.sh('p', f'{READ} limits') == f'{256 << 20} 100000'
+    change = {'spec': {'resources': dict.fromkeys(('limits', 'requests'), RESIZED)}}
+    await pods.client.patch(PODS, 'p', change, pods.namespace, kind='strategic', subresource='resize')
+    await pods.until('p', lambda p: p['status']['resources'].get('limits') == RESIZED)
+    assert pods.sh('p', f'{READ} limits') == f'{128 << 20} 50000'
+
+
+@pytest.mark.needs('root', 'cgroups')
+async def test_the_kernel_limits_the_memory_of_a_pods_containers_together(pods):
+    hold = {
+        'image': pods.registry.image('shell'),
+        'command': ['sh', '-c', 'mkfifo /f; exec dd if=/dev/zero bs=40M 1<>/f'],
+    }
+    await pods.create('p', containers=[{'name': name, **hold} for name in 'ab'], **limited('64Mi', '1'))
+    await pods.until('p', lambda p: 'OOMKilled' in str(p['status']))
+
+
+async def test_a_container_on_the_machines_network_reads_its_limits_and_cannot_change_them(pods):
+    change = 'for f in memory.max memory.limit_in_bytes; do echo 1 >$(group memory)/$f; done 2>&-'
+    script = f'{READ} {change}; limits; ls -d /sys/class/net/lo'
+    found = await pods.script(script, hostNetwork=True, container=limited('64Mi', '1'))
+    assert found == [f'{64 << 20} 100000', '/sys/class/net/lo']
+
+
+async def test_a_program_of_the_machine_reads_its_limit_at_the_usual_path(pods):
+    script = 'cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes 2>&-'
+    assert await pods.script(script, image='host:/bin/sh', container=limited('64Mi', '1')) == [str(64 << 20)]
+
+
+@pytest.mark.needs('root', 'cgroups')
+async def test_a_container_in_a_control_group_does_not_swap(pods):
+    assert 'enforced by control groups' in pods.machine.printed
+    script = 'cd /sys/fs/cgroup; cat memory.swap.max memory/*.swappiness 2>&-'
+    assert await pods.script(script, container=limited('32Mi', '1')) == ['0']
+
+
+@pytest.mark.needs('java')
+async def test_java_takes_a_quarter_of_its_memory_limit_as_its_heap(pods):
+    volumes = [{'name': name, 'hostPath': {'path': f'/{name}'}} for name in ('usr', 'etc')]
+    mounts = [{'name': v['name'], 'mountPath': v['hostPath']['path'], 'readOnly': True} for v in volumes]
+    [line] = await pods.script(HEAP, volumes=volumes, container=limited('512Mi', '1') | {'volumeMounts': mounts})
+    assert int(line.split()[3]) == 128 << 20

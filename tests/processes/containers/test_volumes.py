@@ -1,0 +1,109 @@
+"""Volumes inside other volumes, propagation inside a pod, and the host paths of a node that shares its machine."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from kcore.meta.gvk import CONFIGMAPS, SECRETS
+from tests.support.conformance.pods import PATIENTLY, ended, first, says
+from tests.support.containers.volumes import host_paths, mounted
+from tests.support.hush import hushed
+from tests.support.waiting import until
+
+
+@pytest.mark.parametrize('image', ['shell', 'host:/bin/sh'])
+async def test_volumes_inside_read_only_volumes_are_mounted_and_stay_over_updates(pods, image):
+    await pods.make(CONFIGMAPS, 'conf', data={'main': 'one\n', 'other': 'hidden\n'})
+    await pods.make(SECRETS, 'tls', stringData={'key': hushed('inner\n')})
+    items = [{'key': 'main', 'path': 'main'}, {'key': 'main', 'path': 'd/site'}, {'key': 'other', 'path': 'other'}]
+    volumes = [
+        {'name': 'conf', 'configMap': {'name': 'conf', 'items': items}},
+        {'name': 'tls', 'secret': {'secretName': 'tls'}},
+        {'name': 'all', 'projected': {'sources': [{'configMap': {'name': 'conf'}}]}},
+        {'name': 'empty', 'emptyDir': {}},
+    ]
+    key = {'subPath': 'key'}
+    container = mounted(
+        ('tls', '/conf/tls/all/a/key', key), ('all', '/conf/tls/all'), ('tls', '/conf/tls/'), ('tls', '/conf/d/tls'),
+        ('tls', '/conf/new', key), ('tls', '/conf/other', key), ('conf', '/conf'),
+        ('tls', '/empty/tls'), ('empty', '/empty', {'readOnly': True}),
+    )  # fmt: skip
+    await pods.idle(image=image, volumes=volumes, container=container)
+    script = (
+        'exec 2>&1; cd /conf; cat main d/site tls/all/main tls/key tls/all/a/key d/tls/key new other /empty/tls/key'
+    )
+    script += '; for d in . d tls tls/all /empty; do touch $d/x 2>&- && echo $d is writable; done; true'
+    assert pods.sh('p', script).split() == ['one'] * 3 + [hushed('inner')] * 6
+    await pods.client.patch(CONFIGMAPS, 'conf', {'data': {'main': 'two\n'}}, pods.namespace)
+    found = await until(lambda: pods.sh('p', script).split(), lambda lines: 'one' not in lines, **PATIENTLY)
+    assert found == ['two'] * 3 + [hushed('inner')] * 6
+
+
+async def test_no_mount_point_is_made_in_a_read_only_host_path(pods):
+    folder = pods.host_path()
+    volumes = [{'name': 'host', 'hostPath': {'path': folder}}, {'name': 'empty', 'emptyDir': {}}]
+    container = mounted(('host', '/host', {'readOnly': True}), ('empty', '/host/new'))
+    await pods.create('p', 'true', volumes=volumes, container=container)
+    assert '/host/new: read-only file system' in ended(await pods.phase('p', 'Failed'))['message']
+    assert not os.listdir(folder)
+
+
+async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_machine(default_pods):
+    pods = default_pods
+    await pods.create('app', 'sh', '-c', 'echo hello; trap exit TERM; sleep 600 & wait')
+    pod = await pods.running('app')
+    await says(pods, 'app', 'hello')
+    machine = sorted({*os.listdir('/var/log')})
+    folder = f'{pods.namespace}_app_{pod["metadata"]["uid"]}'
+    link = f'app_{pods.namespace}_c-{first(pod)["containerID"].rpartition("/")[2]}.log'
+    await pods.idle(
+        nodeName=pod['spec']['nodeName'],
+        volumes=host_paths(all='/var/log/', pods=('/var/log/pods', 'Directory'), links='/var/log/containers'),
+        container=mounted(
+            ('all', '/var/log', {'readOnly': True}), ('pods', '/pods'), ('links', '/links'),
+            ('all', '/sub', {'subPath': 'pods'}),
+        ),
+    )  # fmt: skip
+    found = pods.sh('p', f'cat /var/log/containers/{link} /links/{link} /pods/{folder}/c/0.log /sub/{folder}/c/0.log')
+    assert [line.partition(' ')[2] for line in found.splitlines()] == ['stdout F hello'] * 4
+    assert pods.sh('p', f'readlink /links/{link}') == f'/var/log/pods/{folder}/c/0.log'
+    assert set(pods.sh('p', 'ls -A /var/log').splitlines()) >= {n for n in machine if os.path.isfile(f'/var/log/{n}')}
+    assert pods.sh('p', 'for d in /pods /sub /var/log/pods; do touch $d/x 2>&- && echo $d; done; true') == ''
+    await pods.delete('app')
+    await until(
+        lambda: pods.sh('p', 'ls /pods /links'),
+        lambda names: f'{pods.namespace}_app' not in names and link not in names,
+    )
+    assert sorted(os.listdir('/var/log')) == machine
+
+
+async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_reader(default_pods):
+    pods = default_pods
+    volumes = host_paths(v='/sys/new')
+    assert await pods.script('ls -A /v', volumes=volumes, container=mounted(('v', '/v', {'readOnly': True}))) == []
+    await pods.create('q', 'true', volumes=volumes, container=mounted(('v', '/v')))
+    assert '--pod-network private' in await pods.event('FailedMount', saying='/sys/new: ')
+
+
+async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(default_pods, tmp_path):
+    pods = default_pods
+    container = mounted(('v', '/v', {'mountPropagation': 'Bidirectional'}), securityContext={'privileged': True})
+    await pods.create('p', 'true', volumes=host_paths(v=str(tmp_path)), container=container)
+    await pods.event('Failed', saying='--pod-network private')
+
+
+@pytest.mark.needs('mount')
+async def test_a_sidecars_mount_in_an_empty_dir_reaches_the_containers_that_ask_for_it(pods):
+    def container(name, propagation):
+        mounts = mounted(('v', '/v', {'mountPropagation': propagation}), securityContext={'privileged': True})
+        return {'name': name, 'image': pods.registry.image('shell'), 'command': ['sleep', '600'], **mounts}
+
+    containers = [container('a', 'Bidirectional'), container('b', 'HostToContainer'), container('c', 'None')]
+    await pods.idle(containers=containers, volumes=[{'name': 'v', 'emptyDir': {}}])
+    for name in 'ab':
+        pods.sh('p', f'mkdir /v/{name}; mount -t tmpfs x /v/{name}; touch /v/{name}/of-{name}', '-c', name)
+    assert [pods.sh('p', 'ls /v/*/* 2>&- || true', '-c', name).split() for name in 'abc'] == [
+        ['/v/a/of-a'], ['/v/a/of-a', '/v/b/of-b'], [],
+    ]  # fmt: skip

@@ -1,0 +1,5 @@
+"""The fixtures of the tests in this folder."""
+
+from tests.support.kapi.crd.fixtures import define
+
+__all__ = ['define']

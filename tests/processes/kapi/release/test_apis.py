@@ -1,0 +1,27 @@
+"""`--runtime-config`, and the kinds that Kubeling 0.2.0 served ahead of Kubernetes."""
+
+from __future__ import annotations
+
+import pytest
+
+from kapi.release.apis import BUILT_IN, OPTIONAL_GROUPS
+from kctl.testing import Cluster
+
+REVIEWS = 'authentication.k8s.io/v1beta1/selfsubjectreviews'
+
+
+async def test_a_new_cluster_answers_the_beta_review_without_listing_it(api):
+    assert (await api.post(f'/apis/{REVIEWS}', {})).json['status']['userInfo']['username'] == 'admin'
+    assert [v['version'] for v in (await api.get('/apis/authentication.k8s.io')).json['versions']] == ['v1']
+
+
+@pytest.mark.kubeling
+async def test_a_cluster_works_without_all_optional_groups():
+    optional = {kind.resource.api_version for kind in BUILT_IN if kind.resource.group in OPTIONAL_GROUPS}
+    async with Cluster(nodes=1, settings={'api': {'runtime_config': [f'{api}=false' for api in optional]}}) as cluster:
+        assert not optional & {*(await cluster.kubectl('api-versions')).split()}
+        await cluster.kubectl('create', 'deployment', 'web', '--image=nginx')
+        await cluster.eventually('deployment/web', 'Available')
+        await cluster.delete('deployment/web')
+        await cluster.clock.advance('1m')
+        assert await cluster.list('pods') == []

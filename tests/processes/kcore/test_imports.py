@@ -1,0 +1,29 @@
+"""Deferred import work behaves as the original does, and no program imports what it does not use."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+UNUSED = {
+    'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography kapi',
+    'kctl.local.launch, kctl.local.configfile': 'aiohttp pydantic cryptography',
+    'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'cryptography kapi kcontrol kstore knode.pods',
+    'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
+    'kstore.__main__': 'rich',
+    'kctl.testing': 'time_machine kstore h2 jsonschema_rs',
+}
+REPORT = """
+import sys
+print(*sys.modules)
+if 'aiohttp' in sys.modules and not {'kctl.local.up', 'kctl.testing'} & sys.modules.keys():
+    assert not sys.modules['aiohttp.connector']._SSL_CONTEXT_VERIFIED.get_ca_certs()
+"""
+
+
+@pytest.mark.parametrize('modules', UNUSED)
+def test_a_program_does_not_import_what_it_does_not_use(modules):
+    loaded = subprocess.check_output([sys.executable, '-c', f'import {modules}{REPORT}'], text=True).split()
+    assert set(UNUSED[modules].split()) & set(loaded) == set()

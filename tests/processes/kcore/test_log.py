@@ -1,0 +1,13 @@
+"""Logging, as each process sets it up."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+
+def test_a_line_that_cannot_be_written_does_not_fail_the_caller():
+    program = "from kcore import log; log.setup('x'); log.structlog.get_logger().info('lost'); print('went on')"
+    with open('/dev/full', 'w') as full:
+        said = subprocess.run([sys.executable, '-c', program], stdout=subprocess.PIPE, stderr=full, check=False)
+    assert said.stdout == b'went on\n'

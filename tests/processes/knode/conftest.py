@@ -1,0 +1,5 @@
+"""The fixtures of the tests in this folder."""
+
+from tests.support.knode.fixtures import env, eventually, make_pod, make_record, make_view, remaining, rig
+
+__all__ = ['env', 'eventually', 'make_pod', 'make_record', 'make_view', 'remaining', 'rig']

@@ -1,0 +1,227 @@
+"""Real members of the earlier releases: their data open whole, and they work together with members of this one."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import resource
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import lmdb
+import pytest
+from structlog.testing import capture_logs
+
+from kcore.env import Env
+from kstore.engine.disk import LmdbBackend
+from kstore.engine.layers import Table
+from kstore.errors import Refused, StoreError
+from kstore.model import Do
+from kstore.ops import backup
+from tests.support.kstore.damage import overwrite
+from tests.support.kstore.fixtures import LocalStores
+from tests.support.releases import COMMITS, check_out
+from tests.support.waiting import until
+
+
+class Mixed(LocalStores):
+    """Members of this tree as tasks, and of an earlier release as processes."""
+
+    def __init__(self, env: Env, directory: Path, members: int, release: str) -> None:
+        super().__init__(env, directory, members)
+        self._old: dict[int, subprocess.Popen[bytes]] = {}
+        check_out(release, directory, 'kcore', 'kstore')
+
+    def old(self, *argv: object, **options: Any) -> subprocess.Popen[bytes]:
+        return subprocess.Popen([sys.executable, '-m', 'kstore', *map(str, argv)], cwd=self.directory, **options)
+
+    def start_old(self, i: int, *flags: str, **options: Any) -> subprocess.Popen[bytes]:
+        peers = ','.join(f'{m}={address}' for m, address in self.addresses.items())
+        place = '--data-dir', self.directory / str(i), '--listen', self.addresses[i]
+        self._old[i] = self.old('--id', i, *place, '--peers', peers, *flags, **options)
+        return self._old[i]
+
+    def kill_old(self, i: int) -> None:
+        with self._old.pop(i) as process:
+            process.kill()
+
+    async def one(self, i: int) -> Any:
+        host, _, port = self.addresses[i].rpartition(':')
+        return await self.client(endpoints=[(host, int(port))], follow_leader=False, deadline_s=60)
+
+    async def lead(self, i: int) -> None:
+        client = await self.one(i)
+
+        async def leader() -> int:
+            await client.revision()
+            with contextlib.suppress(Refused):  # it leads already
+                await client.move_leader(i)
+            return int((await client.status())['leader'])
+
+        await until(leader, lambda found: found == i)
+
+    async def close(self) -> None:
+        for i in tuple(self._old):
+            self.kill_old(i)
+        await super().close()
+
+
+@contextlib.asynccontextmanager
+async def mixed(env: Env, directory: Path, members: int, release: str = '0.2.0') -> AsyncIterator[Mixed]:
+    store = Mixed(env, directory, members, release)
+    try:
+        yield store
+    finally:
+        await store.close()
+
+
+async def flushed(client: Any) -> None:
+    await until(client.status, lambda status: status['durable_index'] >= status['applied_index'])
+
+
+@pytest.mark.needs('history')
+@pytest.mark.parametrize('release', COMMITS)
+async def test_data_of_an_earlier_release_open_whole_and_it_refuses_them_if_they_were_converted(
+    env: Env, tmp_path: Path, release: str
+):
+    async with mixed(env, tmp_path, 1, release) as store:
+        store.start_old(1)
+        client = await store.one(1)
+        lease = await client.lease_grant(600)
+        first = (await client.put(b'/a', b'first')).revision
+        for key, value in ((b'/a', b'second'), (b'/empty', b''), (b'/big', bytes(100_000)), (b'/gone', b'1')):
+            await client.put(key, value, lease=lease if key == b'/big' else 0)
+        await client.delete(b'/gone')
+        await flushed(client)
+        await client.put(b'/late', bytes(2_000))  # the tables have no time to get it
+        before = await client.range(b'/', b'0'), await client.content_hash(first + 4)
+        store.kill_old(1)
+        await store.start(1)
+        assert (await client.range(b'/', b'0'), await client.content_hash(first + 4)) == before
+        assert (await client.range(b'/a', None, revision=first)).kvs[0].value == b'first'
+        assert (await client.lease_ttl(lease)).keys == [b'/big']
+        await client.put(b'/new', b'1')
+        await store.kill(1)
+        if release in ('0.1.0', '0.2.0'):
+            refusing = store.start_old(1, stderr=subprocess.PIPE)
+            assert b'only releases after 0.2.0 can read' in (await asyncio.to_thread(refusing.communicate))[1]
+        await store.start(1)
+        assert (await client.range(b'/', b'0')).count == 5
+
+
+@pytest.mark.needs('history')
+async def test_members_of_both_formats_replicate_send_snapshots_and_read_each_others_backups(env: Env, tmp_path: Path):
+    async with mixed(env, tmp_path, 2) as store:
+        store.start_old(1)
+        store.start_old(2)
+        await (await store.one(1)).put(b'/0', b'both old')
+        store.kill_old(2)
+        await store.start(2)
+        for leader, joining in ((1, 3), (2, 4)):  # a joining member always gets a snapshot
+            await store.lead(leader)
+            client = await store.one(leader)
+            await client.member_add(joining, store.add(joining))
+            await store.start(3, join=True) if joining == 3 else store.start_old(4, '--join')
+            await client.put(b'/%d' % leader, b'led by %d' % leader)
+            await (await store.one(joining)).revision()
+        members = [await store.one(i) for i in store.addresses]
+        assert [(await one.status())['first_index'] > 1 for one in members] == [False, False, True, True]
+        assert [(await one.range(b'/', b'0')).count for one in members] == [3] * 4
+        assert len({await one.content_hash() for one in members}) == 1
+        await backup.save(members[0].snapshot(), tmp_path / 'of-old', env)
+        assert (await backup.restore(tmp_path / 'of-old', tmp_path / 'in-new', (1,), env)).keys == 3
+        await backup.save(members[1].snapshot(), tmp_path / 'of-new', env)
+        assert await asyncio.to_thread(store.old('snapshot', 'restore', 'of-new', '--data-dir', 'in-old').wait) == 0
+        with contextlib.closing(LmdbBackend(tmp_path / 'in-old' / 'state')) as restored:
+            assert [key for key, _ in restored.scan(Table.KEYS, b'', None)] == [b'/0', b'/1', b'/2']
+
+
+@pytest.mark.needs('history')
+async def test_new_commands_wait_until_every_member_knows_them_and_then_the_earlier_release_is_refused(
+    env: Env, tmp_path: Path
+):
+    long, nested = b'/' + b'k' * 600, [[Do.TXN, [], [[Do.PUT, b'/nested', b'1']], []]]
+    async with mixed(env, tmp_path, 2) as store:
+        store.options = {'election_ticks': 80}  # so that only the test moves the leadership
+        store.start_old(1, '--election-ticks', '80')
+        await store.start(2)
+        client = await store.one(2)
+
+        async def refused(match: str) -> None:
+            for attempt in (client.put(long, b'1'), client.txn([], nested)):
+                with pytest.raises(StoreError, match=match):
+                    await attempt
+
+        await store.lead(1)
+        await refused('over the limit of 480|unknown operation')
+        await store.lead(2)
+        await refused('needs a release after 0.2.0 on every member, but member 1 is older')
+        await client.member_add(3, store.add(3))
+        store.start_old(3, '--join')
+        await (await store.one(3)).revision()
+        store.kill_old(1)
+        await store.start(1)
+        await store.lead(2)
+        await refused('member 3 is older')  # a learner
+        store.kill_old(3)
+        await store.start(3, join=True)
+        members = [await store.one(i) for i in store.addresses]
+        assert [await one.revision() for one in members] == [1, 1, 1]
+        await until(client.status, lambda status: status['level'] == 2)
+        await client.put(long, b'1')
+        await client.txn([], nested)
+        assert [(await one.range(b'/', b'0')).count for one in members] == [2, 2, 2]
+        assert len({await one.content_hash() for one in members}) == 1
+
+        await backup.save(client.snapshot(), tmp_path / 'of-new', env)
+        restoring = store.old('snapshot', 'restore', 'of-new', '--data-dir', 'in-old', stderr=subprocess.PIPE)
+        assert b'no backup of this version' in (await asyncio.to_thread(restoring.communicate))[1]
+        await client.member_add(4, store.add(4))
+        with capture_logs() as logs:
+            store.start_old(4, '--join')
+            await until(lambda: [line for line in logs if 'member 4 runs a release' in line.get('err', '')])
+        assert (await (await store.one(4)).status())['applied_index'] == 0
+
+
+@pytest.mark.needs('history')
+async def test_damage_from_before_the_upgrade_is_found_by_comparing_with_the_leader(env: Env, tmp_path: Path):
+    async with mixed(env, tmp_path, 2) as store:
+        store.start_old(1)
+        store.start_old(2)
+        await store.lead(1)
+        client, odd = await store.one(1), await store.one(2)
+        await client.put(b'/canary', b'CANARY-1000')
+        await odd.revision()
+        await flushed(odd)
+        store.kill_old(2)
+        overwrite(tmp_path / '2' / 'state' / 'data.mdb', b'CANARY-1000', b'CANARY-9000')
+        await store.start(2, election_ticks=10_000)
+        await until(odd.status, lambda status: status['alarms'] == ['CORRUPT'])
+
+
+def test_a_conversion_that_lacks_space_or_is_interrupted_changes_nothing_and_is_repeated(tmp_path: Path):
+    rows = {b'%04d' % n: b'x' * 500 for n in range(400)}
+    with lmdb.open(str(tmp_path), max_dbs=len(Table)) as old, old.begin(write=True) as txn:
+        dbs = [old.open_db(table.name.lower().encode(), txn) for table in Table]
+        txn.cursor(dbs[Table.KEYS]).putmulti(rows.items())
+        txn.put(b'\xffapplied', (7).to_bytes(8, 'big'), db=dbs[Table.META])
+    before = (tmp_path / 'data.mdb').read_bytes()
+    soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (len(before) // 2, hard))
+    try:
+        with pytest.raises(OSError, match='needs room for a copy'):
+            LmdbBackend(tmp_path, converting=lambda: pytest.fail('the earlier release is locked out'))
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
+    assert (tmp_path / 'data.mdb').read_bytes() == before
+    (tmp_path / 'draft').mkdir()
+    (tmp_path / 'draft' / 'data.mdb').write_bytes(before[:5_000])
+    seen: list[bytes] = []
+    backend = LmdbBackend(tmp_path, converting=lambda: seen.append((tmp_path / 'data.mdb').read_bytes()))
+    with contextlib.closing(backend):
+        assert seen == [before]
+        assert (backend.applied, dict(backend.scan(Table.KEYS, b'', None))) == (7, rows)
+        assert not list(backend.scan(Table.META, b'', None))

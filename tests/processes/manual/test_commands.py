@@ -1,0 +1,69 @@
+"""Every command that the manual or a message of the product shows is accepted by its program."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.manual import shell
+from tests.support.manual.pages import PAGES, name, sources, spans, text_of
+from tests.support.manual.programs import Refused, check
+
+OURS = re.compile(r'(\w+=\S+ |sudo )*(\.venv/bin/)?(kctl |kubectl |python (-m \w|scripts/)|\./scripts/\w)')
+
+
+def shown(text: str) -> Iterator[tuple[tuple[str, ...], bool]]:
+    """The words of each command on a page, and whether it stands in a block and so is complete."""
+    for script in shell.scripts(text):
+        yield from ((tuple(words), True) for words in shell.commands(script.replace('"$@"', 'status')))
+    for span in filter(OURS.match, spans(text)):
+        yield from ((tuple(words), False) for words in shell.commands(re.split(r'\\?\|', span)[0]))
+
+
+def refusals(texts: dict[str, str], *, kubectl: bool) -> list[str]:
+    places = {command: place for place, text in texts.items() for command in shown(text)}
+    found = []
+    for (words, complete), place in places.items():
+        try:
+            if (words[0] == 'kubectl') == kubectl:
+                check(list(words), complete=complete)
+        except Refused as e:
+            found.append(f'{place}: `{" ".join(words)}`: {e}')
+    return found
+
+
+def advice() -> dict[str, str]:
+    """The commands that the product's messages and docstrings recommend, each up to its first variable part."""
+    return {
+        name(file): ' '.join(f'`{c}`' for c in re.findall(r'`(k(?:ube)?ctl [\w -]*\w)[ `]', text))
+        for file, text in sources()
+    }
+
+
+@pytest.mark.parametrize('kubectl', [False, True], ids=['others', 'kubectl'])
+def test_every_command_parses(kubectl: bool) -> None:
+    found = refusals({name(page): text_of(page) for page in PAGES} | advice(), kubectl=kubectl)
+    assert not found, '\n'.join(found)
+
+
+@pytest.mark.parametrize(
+    'text',
+    [
+        '`kctl taint`',
+        '`kubectl machines`',
+        '`kctl cluster up --node 3`',
+        '`python -m bench NAME --second N`',
+        '`python -m kgone`',
+        '```sh\nkctl cluster up --stores\n```',
+        '```sh\nkctl cluster down now\n```',
+        '```sh\nA=1 sudo ./scripts/chaos --machines 4\n```',
+        '```sh\n./scripts/up \\\n  --exampel hello\n```',
+        '```sh\nfor a in 1 2; do python -m kstore putt $a; done\n```',
+        '```sh\necho $(minikube ip)\n```',
+        '```console\nkm1$ echo a | kubectl get pods --wide\n```',
+    ],
+)
+def test_a_wrong_command_is_found(text: str) -> None:
+    assert len(refusals({'page': text}, kubectl='kubectl' in text)) == 1

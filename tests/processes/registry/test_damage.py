@@ -1,0 +1,70 @@
+"""Damaged files in the store of images: a container gets the right files, or none."""
+
+from __future__ import annotations
+
+import json
+import random
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from kcore.env import Env
+from knode.images.collector import GcPolicy, ImageCollector
+from knode.images.store import ImageStore
+from knode.pods.metrics import KubeletMetrics
+from tests.support.damage import DAY_S, YEAR_S, WrongClock, flip_bit
+from tests.support.registry.content import Entry
+from tests.support.registry.images import open_images, pull  # noqa: F401 — fixture
+
+pytestmark = pytest.mark.needs('userns')
+# ruff: noqa: F811
+
+FILES = {'base': b'the lower layer', 'own': b'the upper layer'}
+
+
+async def files_of_a_container(images, name: str) -> dict[str, bytes]:
+    """Resolve an image as the agent does to start a container, and return its files."""
+    store = ImageStore(images.records.env, images.place.root, registry=images, sources=('registry',))
+    await store.verify(name)
+    image = store.find(name) or await store.pull(name).task
+    assert image.cmd == ('right',)
+    return {file.name: file.read_bytes() for layer in image.layers for file in Path(layer).iterdir()}
+
+
+@pytest.fixture
+async def stored(open_images, served):
+    served.content.image('app', '1', [[Entry(*item)] for item in FILES.items()], config={'Cmd': ['right']})
+    await pull(await open_images(), served, 'app:1')
+    return f'{served.address}/app:1'
+
+
+@pytest.mark.parametrize('seed', [0, 1])
+async def test_an_image_with_a_flipped_bit_in_any_file_is_pulled_again(open_images, stored, tmp_path, seed):
+    rng = random.Random(seed)
+    for pattern in ('layers-*/*/fs/base', 'layers-*/*/fs/own', 'layers-*/*/layer.json', 'nodes/a/*.json'):
+        flip_bit(rng.choice(sorted(p for p in (tmp_path / 'layers').glob(pattern) if 'damaged-' not in str(p))), rng)
+        assert await files_of_a_container(await open_images(), stored) == FILES
+
+
+async def test_an_older_releases_image_is_used_and_guarded_from_then_on(open_images, stored, served, tmp_path):
+    for file in (tmp_path / 'layers').rglob('*.json'):
+        file.write_text(json.dumps({k: v for k, v in json.loads(file.read_text()).items() if 'checksum' not in k}))
+    asked = len(served.requests)
+    assert await files_of_a_container(await open_images(), stored) == FILES
+    assert len(served.requests) == asked
+    next((tmp_path / 'layers').rglob('base')).chmod(0o4777)
+    images = await open_images()
+    damage = await ImageStore(images.records.env, tmp_path, registry=images).verify(stored)
+    assert damage == f'The files of image "{stored}" on this node were damaged. It is pulled again'
+
+
+async def test_an_unused_image_does_not_expire_because_the_clock_is_corrected(open_images, stored, tmp_path):
+    clock = WrongClock(Env.real().clock, -YEAR_S)
+    env = replace(Env.real(), clock=clock)
+    store = ImageStore(env, tmp_path, registry=await open_images())
+    policy = GcPolicy(100, 80, 0.0, DAY_S)
+    collector = ImageCollector(env, store, policy, in_use=set, metrics=KubeletMetrics(), warn=print)
+    for clock.error_s, clock.passed_s, kept in ((-YEAR_S, 0, 1), (0, 0, 1), (0, 2 * DAY_S, 0)):
+        await collector.free(0)
+        assert len(store.kept()) == kept

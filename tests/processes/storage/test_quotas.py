@@ -1,0 +1,37 @@
+"""Project quotas and reflinks on real file systems. User-mode Linux provides a kernel that has them, without root."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+
+import pytest
+
+from tests.support.paths import ROOT
+
+MKFS = (('mkfs.xfs', '-qf'), ('mkfs.ext4', '-qF', '-b4096', '-I256', '-Oquota,project'))
+INIT = f"""#!/bin/sh
+export PATH=/usr/bin:/usr/sbin
+mount -t proc proc /proc
+for part in tree v2; do busybox insmod /usr/lib/uml/modules/*/kernel/fs/quota/quota_$part.ko; done
+cd '{ROOT}'
+for disk in a b; do mount -o prjquota /dev/ubd$disk /mnt && python3 -B -m tests.support.storage.quota_check /mnt; done
+busybox poweroff -f
+"""
+
+
+@pytest.mark.needs('uml', 'busybox')
+def test_xfs_and_ext4_enforce_the_size_of_volumes_and_clones(tmp_path):
+    for n, mkfs in enumerate(MKFS):
+        (disk := tmp_path / str(n)).touch()
+        os.truncate(disk, 320 << 20)
+        subprocess.run([*mkfs, disk], check=True)
+    (init := tmp_path / 'init').write_text(INIT)
+    init.chmod(0o755)
+    boot = 'mem=256M root=/dev/root rootfstype=hostfs ro uml_dir=. ubd0=./0 ubd1=./1 con=null con0=null,fd:1 quiet'
+    printed = subprocess.run(
+        ['linux.uml', *boot.split(), f'init={init}'], cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True,
+        text=True, check=False, start_new_session=True,
+    ).stdout  # fmt: skip
+    assert printed.count('quotas work') == 2, printed
+    assert printed.count('0 MiB; reflinks: True') == printed.count('8 MiB; reflinks: False') == 1, printed

@@ -1,0 +1,83 @@
+"""The suite's plugins for tiers and for the isolation of workers, on a small suite with the same folders."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.paths import ROOT
+
+FOLDERS = ('unit', 'servers', 'processes', 'processes/mission')
+SAME_PORT = """
+import os, socket, pathlib
+from tests.support.waiting import until_sync
+
+def test_it():
+    (pathlib.Path.home() / 'same').mkdir()
+    with socket.create_server(('127.0.0.1', 10999)), socket.create_connection(('127.0.0.1', 10999)):
+        pathlib.Path(os.environ['PYTEST_XDIST_WORKER']).touch()
+        until_sync(lambda: os.path.exists('gw0') and os.path.exists('gw1'))
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Runs pytest with one test in each folder, and returns its output. Each file says when it is imported."""
+    (tmp_path / 'pytest.ini').write_text('[pytest]\ntestpaths = tests\naddopts = --import-mode=importlib')
+    for folder in (tmp_path / 'tests' / name for name in FOLDERS):
+        folder.mkdir(parents=True)
+        (folder / 'test_it.py').write_text(f'print("imported {folder.name}")\ndef test_of_{folder.name}(): pass')
+
+    def output(*words):
+        env = {'PATH': os.defpath, 'HOME': str(tmp_path), 'PYTHONPATH': str(ROOT)}
+        argv = [sys.executable, '-m', 'pytest', '--disable-plugin-autoload', '-p', 'tests.support.tiers', '-vs', *words]
+        done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    return output
+
+
+@pytest.mark.parametrize(
+    ('words', 'expected'),
+    [
+        ([], ['mission', 'unit']),
+        (['--full'], ['mission', 'processes', 'servers', 'unit']),
+        (['--rest'], ['processes', 'servers']),
+        (['tests/servers'], ['servers']),
+        (['tests/processes/test_it.py::test_of_processes'], ['processes']),
+    ],
+)
+def test_a_run_collects_only_its_own_tests(run, words, expected):
+    text = run(*words)
+    assert sorted(re.findall(r'imported (\w+)', text)) == expected, text
+    assert sorted(re.findall(r'test_of_(\w+) PASSED', text)) == expected, text
+    assert ('Left for ./scripts/test --full' in text) == (not words), text
+
+
+def test_a_keyword_finds_a_test_in_any_tier(run):
+    assert 'test_of_servers PASSED' in run('-k', 'of_servers')
+
+
+@pytest.mark.parametrize('start', ["subprocess.run('true')", 'os.fork() or os._exit(0)'])
+def test_only_the_last_tier_may_start_a_process(run, tmp_path, start):
+    for folder in FOLDERS:
+        (tmp_path / 'tests' / folder / 'test_it.py').write_text(f'import os, subprocess\ndef test_it(): {start}')
+    text = run('--full')
+    assert re.findall(r'(?m)^ERROR tests/(\w+)', text) == ['servers', 'unit'], text
+    assert 'This test starts a process, so it belongs in tests/processes/' in text
+
+
+def test_the_summary_names_a_test_that_exceeds_its_budget(run, tmp_path):
+    (tmp_path / 'conftest.py').write_text('from tests.support import tiers\ntiers.BUDGETS_S[tiers.UNIT] = 0')
+    text = run()
+    assert re.findall(r'\d s  (\S+)', text) == ['tests/unit/test_it.py::test_of_unit'], text
+
+
+@pytest.mark.needs('root', 'lab')
+def test_two_workers_use_the_same_port_and_the_same_file_of_their_home(run, tmp_path):
+    (tmp_path / 'tests/unit/test_it.py').write_text(SAME_PORT)
+    assert ' 2 passed in' in run('-p', 'xdist', '-p', 'tests.support.isolation', '-n2', '--dist=each', 'tests/unit')

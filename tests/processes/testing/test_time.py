@@ -1,0 +1,21 @@
+"""Virtual time, seeds and copies of a cluster."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+from kctl.testing import run
+from tests.support.testing.day import day
+
+
+def test_a_day_replays_from_its_seed_in_another_process():
+    argv, env = [sys.executable, '-m', 'tests.support.testing.day', '7'], {**os.environ, 'PYTHONHASHSEED': 'random'}
+    here = run(day(7))
+    assert subprocess.check_output(argv, env=env, text=True).splitlines() == here
+    text = '\n'.join(here)
+    assert text.count(' create jobs.batch/') == 4
+    assert text.count(' create replicasets.apps/') == 2
+    for event in ('New size: 4', 'New size: 1', 'TaintManagerEviction', 'Rebooted'):
+        assert event in text

@@ -1,0 +1,6 @@
+"""The fixtures of the tests in this folder."""
+
+from tests.support.kapi.crd.fixtures import custom, define
+from tests.support.kapi.fixtures import api, authority, env, serve, world
+
+__all__ = ['api', 'authority', 'custom', 'define', 'env', 'serve', 'world']

@@ -1,0 +1,60 @@
+"""The release as a property of the store: who decides it, and how running servers and clients follow a change."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+from kapi import app
+from kclient.api import Client
+from kclient.following import following
+from kclient.informer import Informer
+from kclient.kubeconfig import ClientConfig
+from kcore import tasks
+from kcore.features.choice import CHECK_PATH, PATH, Choice, load
+from kcore.features.gates import gates_of
+from kcore.meta.gvk import CONFIGMAPS
+from tests.support.kapi.server.settings import settings
+from tests.support.ports import free_port
+from tests.support.waiting import until
+
+
+async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tmp_path):
+    file, tokens, address = tmp_path / 'release.json', tmp_path / 'tokens', f'127.0.0.1:{free_port()}'
+    tokens.write_text('root,root,,system:masters\nguest,guest,\n')
+    config = settings(authority, listen=address, kubernetes_version='1.33', release_file=file, token_auth_file=tokens)
+    access = ClientConfig((f'https://{address}',), config.client_ca.read_bytes(), token='root')
+    ready, terms = asyncio.Event(), []
+
+    async def put(client, body):
+        async with await client.request('PUT', PATH, body=body) as response:
+            return response.status
+
+    async def work():
+        terms.append(client.release.gates)
+        await Informer(client, CONFIGMAPS).run()
+
+    running = [tasks.start_detached('server', app.run(config, env, ready.set))]
+    try:
+        await until(ready.is_set)
+        async with (
+            Client(access, env, user_agent='a') as client,
+            Client(replace(access, token='guest'), env, user_agent='b') as guest,
+        ):
+            running.append(tasks.start_detached('client', following(client, work)))
+            made = await client.create(CONFIGMAPS, {'metadata': {'name': 'kept', 'namespace': 'default'}})
+            await until(lambda: terms)
+            assert await put(guest, {'release': '1.35'}) == 403
+            async with await guest.request('POST', CHECK_PATH, body={}) as response:
+                assert response.status == 403
+            assert [await put(client, {'release': release}) for release in (1.35, '1.99', '1.35')] == [400, 400, 200]
+            await until(lambda: terms == [gates_of('1.33'), gates_of('1.35')])
+            assert await client.get(CONFIGMAPS, 'kept', 'default') == made
+            assert load(env.disk, file, Choice) == Choice('1.35')
+            async with await client.request('GET', '/metrics') as response:
+                metrics = await response.text()
+            assert 'kubernetes_feature_enabled{name="ImageVolume"} 1.0' in metrics
+            assert 'major="1",minor="35"} 1.0' in metrics
+            await tasks.stop(running.pop())
+    finally:
+        await tasks.stop(*running)

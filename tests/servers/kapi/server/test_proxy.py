@@ -1,0 +1,77 @@
+"""A web application behind `pods/proxy`: its redirects and links lead through the proxy again."""
+
+from __future__ import annotations
+
+import gzip
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+from aiohttp import web
+from yarl import URL
+
+from kapi.server.links import PAGE_BYTES_MAX
+
+PAGE = b'<a href="/x">\xe9</a>'
+PODS = '/api/v1/namespaces/default/pods'
+
+
+async def application(request: web.BaseRequest) -> web.Response:
+    match request.path:
+        case '/':
+            return web.Response(status=302, headers={'Location': f'http://{request.host}/login?{request.query_string}'})
+        case '/login':
+            return web.Response(
+                body=gzip.compress(PAGE), content_type='text/html', headers={'Content-Encoding': 'gzip'}
+            )
+        case '/large':
+            return web.Response(body=PAGE + bytes(PAGE_BYTES_MAX), content_type='text/html')
+        case '/text':
+            return web.Response(body=PAGE, content_type='text/plain')
+    return web.json_response({'target': request.raw_path, **request.headers})
+
+
+@pytest.fixture
+async def prefix(api: Any) -> AsyncIterator[str]:
+    """The proxy path of a pod whose name begins with `proxy`."""
+    runner = web.ServerRunner(web.Server(application), access_log=None)
+    await runner.setup()
+    await web.TCPSite(runner, '127.0.0.1', 0).start()
+    await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
+    await api.post(PODS, {'metadata': {'name': 'proxy-public'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}})
+    await api.patch(f'{PODS}/proxy-public/status', {'status': {'podIP': '127.0.0.1'}})
+    yield f'{PODS}/proxy-public:{runner.addresses[0][1]}/proxy'
+    await runner.cleanup()
+
+
+async def test_a_browsers_redirects_and_links_stay_behind_the_proxy(api: Any, prefix: str) -> None:
+    async with api.session.get(f'{api.base}{prefix}?a=b') as reply:
+        hops = [(r.status, r.headers['Location']) for r in reply.history]
+        assert hops == [(301, f'{prefix}/?a=b'), (302, f'{prefix}/login?a=b')]
+        assert await reply.read() == PAGE.replace(b'/x', f'{prefix}/x'.encode())
+    assert (await api.call('HEAD', f'{prefix}/login')).status == 200
+    assert (await api.post(prefix, b'', allow_redirects=False)).status == 302, 'only reads get the slash by a redirect'
+    for path, body in (('/text', PAGE), ('/large', PAGE + bytes(PAGE_BYTES_MAX))):
+        async with api.session.get(api.base + prefix + path) as reply:
+            assert await reply.read() == body
+
+
+async def test_the_proxied_application_gets_forwarding_headers(api: Any, prefix: str) -> None:
+    url = URL(f'{api.base}{prefix}/a%2Fb//proxy/?c=%20', encoded=True)
+    async with api.session.get(url, headers={'Impersonate-User': 'x', 'Impersonate-Group': 'system:masters'}) as reply:
+        seen = await reply.json()
+    assert seen['target'] == '/a%2Fb//proxy/?c=%20'
+    assert [seen[f'X-Forwarded-{h}'] for h in ('Uri', 'Proto', 'For')] == [
+        f'{prefix}/a%2Fb//proxy/',
+        'https',
+        '127.0.0.1',
+    ]
+    assert 'Impersonate-User' not in seen
+
+
+async def test_the_proxy_of_a_node_reaches_the_port_that_the_name_gives(api: Any, prefix: str) -> None:
+    port = prefix.removesuffix('/proxy').rpartition(':')[2]
+    status = {'addresses': [{'type': 'InternalIP', 'address': '127.0.0.1'}]}
+    await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}, 'status': status})
+    assert (await api.get(f'/api/v1/nodes/n:{port}/proxy/metrics')).json['target'] == '/metrics'
+    assert (await api.get('/api/v1/nodes/n:web/proxy/')).status == 400

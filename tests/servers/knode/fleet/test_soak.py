@@ -1,0 +1,50 @@
+"""The verdicts of scripts/soak pass on a healthy cluster and fail on a broken one."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from kcore.meta.gvk import CONFIGMAPS, PODS
+from scripts.soak_run import churn as soak_churn
+from scripts.soak_run.memory import trend_mb
+from tests.support.knode.fleet.simulator import with_fleet
+
+
+@pytest.mark.parametrize(
+    ('size', 'trend'),
+    [(lambda t: t % 230, 0), (lambda t: 80 * (t > 250), 0), (lambda t: t / 10, 50), (lambda t: t / 10 + t % 50, 50)],
+    ids=['sawtooth', 'one step', 'leak', 'leak under a sawtooth'],
+)
+def test_only_steady_growth_counts_as_a_leak(size, trend):
+    assert trend_mb([100 + size(t) for t in range(600)]) == pytest.approx(trend)
+
+
+@with_fleet()
+async def test_the_soak_ledger_detects_lost_writes(fleet):
+    ledger = soak_churn.Ledger(fleet.api)
+    for _ in range(soak_churn.COUNTERS + 1):
+        await ledger.write()
+    await fleet.api.delete(CONFIGMAPS, 'ledger-1', 'default')
+    await fleet.api.patch(CONFIGMAPS, 'ledger-0', {'data': {'n': '0'}}, 'default')
+    await ledger.write()
+    await ledger.verify()
+    assert [problem.split()[0] for problem in ledger.lost] == ['ledger-1', 'ledger-0']
+
+
+@with_fleet(everything=True)
+async def test_churn_converges_unless_a_pod_is_unready_or_left_over(fleet):
+    churn = soak_churn.Churn(fleet.api, 3, seed=1, workloads=2)
+    await churn.begin()
+    for _ in range(6):
+        await churn.change_workload()
+        await churn.flap_node()
+        await asyncio.sleep(1)
+    await churn.recover_nodes()
+    await asyncio.sleep(30)
+    assert await churn.differences() == []
+    await fleet.annotate(PODS, min(await fleet.pods()), 'ready', 'false')
+    await fleet.run('stray')
+    await asyncio.sleep(1)
+    assert {'daemon: numberReady is 2, not 3', 'Pod stray is left over'} < {*await churn.differences()}

@@ -1,0 +1,60 @@
+"""The API ends up with the pod status that this node reported, even when other writers change it."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from kcore.tasks import start_detached, stop
+from kctl.testing import Cluster
+from knode.pods.statuses import Statuses
+from tests.support.testing import objects
+
+READY = {'type': 'Ready', 'status': 'True', 'lastProbeTime': None}
+
+
+@pytest.fixture
+async def reporting():
+    """A pod of a node without an agent, and its statuses on their way to a real API server."""
+    async with Cluster(nodes=0, controllers=(), time='real') as cluster, cluster.connect('test') as client:
+        spec = objects.pod_spec(nodeName='elsewhere', automountServiceAccountToken=False)
+        await cluster.apply(objects.obj('ServiceAccount', 'default'))
+        [made] = await cluster.apply(objects.pod('p', spec))
+        events = SimpleNamespace(event=Mock())
+        statuses = Statuses(client, client.env, events=events)
+        running = start_detached('statuses', statuses.run())
+
+        async def send(**status):
+            statuses.push(made, status, finished=False)
+            await statuses.sent({made['metadata']['uid']})
+            return (await cluster.get('pod/p'))['status']
+
+        yield SimpleNamespace(cluster=cluster, send=send, event=events.event)
+        await stop(running)
+
+
+def placed(pod_ip: str, host_ip: str) -> dict[str, Any]:
+    return {'podIP': pod_ip, 'podIPs': [{'ip': pod_ip}], 'hostIP': host_ip, 'hostIPs': [{'ip': host_ip}]}
+
+
+async def test_new_addresses_replace_the_old_ones(reporting):
+    await reporting.send(**placed('127.64.2.2', '10.0.0.1'))
+    moved = placed('127.64.2.3', '10.0.0.2')
+    assert (await reporting.send(**moved)).items() >= moved.items()
+
+
+@pytest.mark.kubeling
+async def test_a_refused_status_is_an_event_takes_the_pod_out_of_service_and_is_sent_again(reporting):
+    await reporting.send(phase='Running', conditions=[READY])
+    unready = [{'type': 'Ready', 'status': 'False'}]
+    found = await reporting.send(phase='Running', conditions=unready, qosClass='Guaranteed')
+    assert found['conditions'][0]['status'] == 'False'
+    _, level, reason, message = reporting.event.call_args.args
+    assert level == 'Warning'
+    assert reason == 'FailedStatusUpdate'
+    assert 'status.qosClass' in message
+    await reporting.cluster.clock.advance(60)
+    assert reporting.event.call_count > 1

@@ -1,0 +1,185 @@
+"""Other projects' client libraries beside a cluster: their tested versions, their adaptations and the undo."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import os
+import pkgutil
+import re
+import signal
+import sys
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+
+from kctl.testing import Cluster, UsageError
+from kctl.testing.clients import library, selection
+from scripts.imports import ROOT
+from tests.support.testing.objects import obj, pod
+
+DECISION = next(ROOT.glob('docs/decisions/*-private-names-*.md')).read_text()
+NAMES = ('kopf', 'kr8s', 'kubernetes', 'kubernetes_asyncio', 'lightkube')
+KOPF = """
+import kopf
+
+@kopf.on.create('configmaps', labels={'mine': kopf.PRESENT})
+def created(retry, patch, **_):
+    if retry < 2:
+        raise kopf.TemporaryError('later', delay=600)
+    patch['data'] = {'tries': str(retry + 1)}
+"""
+
+
+async def by_kr8s():
+    import kr8s.asyncio
+
+    api = await kr8s.asyncio.api()
+    try:
+        return [node.name async for node in api.get('nodes')]
+    finally:
+        await api._session.aclose()
+
+
+async def by_lightkube():
+    from lightkube import AsyncClient, KubeConfig
+    from lightkube.resources.core_v1 import Node
+
+    client = AsyncClient(KubeConfig.from_file(os.environ['KUBECONFIG']), trust_env=False)
+    try:
+        return [node.metadata.name async for node in client.list(Node)]
+    finally:
+        await client.close()
+
+
+async def by_kubernetes_asyncio():
+    from kubernetes_asyncio import client, config
+
+    async with await config.new_client_from_config() as api:
+        return [node.metadata.name for node in (await client.CoreV1Api(api).list_node()).items]
+
+
+KR8S_LEAKS = pytest.mark.filterwarnings('ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning')
+"""kr8s never closes the files into which it copies certificates, and Python 3.14 warns about that."""
+
+
+@pytest.mark.parametrize('nodes', [pytest.param(by_kr8s, marks=KR8S_LEAKS), by_lightkube, by_kubernetes_asyncio])
+async def test_time_stands_still_during_a_request_on_a_real_socket(shared_cluster, nodes, monkeypatch):
+    monkeypatch.setattr('kcore.sim.outside.JOB_S', 60)
+    before = shared_cluster.clock.now()
+    assert await nodes() == ['node-1', 'node-2']
+    assert shared_cluster.clock.now() == before
+
+
+async def test_lightkube_ignores_the_service_account_of_a_ci_pod(shared_cluster, tmp_path, monkeypatch):
+    from lightkube import KubeConfig
+
+    for name in ('token', 'namespace'):
+        (tmp_path / name).write_text('ci')
+    monkeypatch.setattr(KubeConfig.from_env.__func__, '__defaults__', (tmp_path, 'unused'))
+    async with shared_cluster.run(asyncio.sleep(0)):
+        assert KubeConfig.from_env().get().cluster.server == shared_cluster.url
+
+
+async def test_a_blocking_client_on_the_loop_is_an_error_instead_of_a_deadlock(shared_cluster):
+    from kubernetes import client, config
+
+    with config.new_client_from_config() as api:
+        with pytest.raises(UsageError, match='to_thread'):
+            client.CoreV1Api(api).list_node()
+        assert (await asyncio.to_thread(client.CoreV1Api(api).list_node)).items
+        api.rest_client.pool_manager.clear()
+
+
+async def test_kopf_retries_in_virtual_time_and_its_end_spares_the_cluster(cluster, tmp_path):
+    (tmp_path / 'op.py').write_text(KOPF)
+    on_interrupt = signal.getsignal(signal.SIGINT)
+    async with cluster.run(tmp_path / 'op.py'):
+        assert signal.getsignal(signal.SIGINT) == on_interrupt
+        await cluster.apply(obj('ConfigMap', 'a', metadata={'labels': {'mine': ''}}), pod('p'))
+        await cluster.eventually('cm/a', '{.data.tries}=3', within='21m')
+        assert cluster.clock.monotonic() >= 1200
+        assert len(cluster.calls.where(verb='watch', resource='configmaps')) == 1, 'bookmarks keep its watch alive'
+    await cluster.delete('pod/p')
+    await cluster.eventually('pod/p', 'deleted')
+
+
+def library_of(name: str) -> library.Library:
+    importlib.import_module(name)
+    return importlib.import_module(f'kctl.testing.clients.{name}').LIBRARY
+
+
+@pytest.mark.parametrize('name', NAMES)
+def test_the_installed_release_is_a_tested_one_and_the_manual_names_the_range(name):
+    tested = library_of(name)
+    tested.check()
+    assert f'| `{name}` | {tested.oldest} to {tested.newest} |' in (ROOT / 'docs/testing-your-operator.md').read_text()
+    assert all(f'`{used}`' in DECISION for used in tested.uses)
+
+
+@pytest.mark.parametrize('name', re.findall(r'`([\w.]+:[\w.]+)`', DECISION))
+def test_each_private_name_that_an_adaptation_uses_exists(name):
+    assert pkgutil.resolve_name(name) is not None
+
+
+@pytest.mark.parametrize(
+    ('name', 'version'), [('kopf', '1.39.1'), ('kopf', '1.46.0'), ('kr8s', '0.9.0'), ('kubernetes', '38.0.0a1')]
+)
+async def test_an_untested_release_is_refused_with_a_remedy(shared_cluster, monkeypatch, tmp_path, name, version):
+    library_of(name)
+    real = library._version
+    monkeypatch.setattr(library, '_version', lambda asked: version if asked == name else real(asked))
+    with pytest.raises(UsageError, match=f'tested with {name} .*, but {version} is installed. Run: pip install'):
+        async with shared_cluster.run(tmp_path / 'operator.py'):
+            pass
+    monkeypatch.setenv(library.UNTESTED, f'other,{name}')
+    library_of(name).check()
+
+
+def test_a_users_own_module_with_the_name_of_a_library_is_left_alone():
+    own = replace(library_of('kr8s'), name='tests')
+    own.check()
+    assert not own.is_adapted
+
+
+def test_a_release_without_a_needed_name_is_refused():
+    with pytest.raises(UsageError, match=r'It needs kr8s:Api\._gone'):
+        replace(library_of('kr8s'), uses=('kr8s:Api._gone',)).check()
+
+
+@pytest.fixture
+def no_cluster(monkeypatch):
+    """Hides a shared cluster that earlier tests have started."""
+    for name, empty in (('_kubeconfigs', {}), ('_points', []), ('_undo', ExitStack())):
+        monkeypatch.setattr(selection, name, empty)
+
+
+def adapted_state() -> list[object]:
+    """Everything that an adaptation replaces."""
+    values = [pkgutil.resolve_name(used) for name in NAMES for used in library_of(name).uses]
+    return [os.getenv('KUBECONFIG'), *(dict(value) if isinstance(value, dict) else value for value in values)]
+
+
+async def test_every_adaptation_is_undone(no_cluster, tmp_path, monkeypatch):
+    library_of('kr8s')
+    monkeypatch.setitem(sys.modules['kr8s'].Api._instances, 'of the user', {})
+    (tmp_path / 'op.py').write_text(KOPF)
+    before = adapted_state()
+    async with Cluster(nodes=0) as cluster, cluster.run(tmp_path / 'op.py'):
+        assert sum(now != then for now, then in zip(adapted_state(), before, strict=True)) == 1 + len(NAMES)
+    assert adapted_state() == before
+
+
+def test_blocks_may_end_in_any_order_and_a_late_import_follows(no_cluster, tmp_path, monkeypatch):
+    library_of('kubernetes')
+    monkeypatch.delitem(sys.modules, 'kubernetes.aio.config', raising=False)
+    monkeypatch.setenv('KUBECONFIG', 'own')
+    late, outer = type(sys)('late'), selection.pointing_at(tmp_path / 'outer')
+    outer.__enter__()
+    late.KUBE_CONFIG_DEFAULT_LOCATION = os.environ['KUBECONFIG']
+    monkeypatch.setitem(sys.modules, 'kubernetes.aio.config', late)
+    with selection.pointing_at(tmp_path / 'inner'):
+        outer.__exit__(None, None, None)
+        assert late.KUBE_CONFIG_DEFAULT_LOCATION == os.environ['KUBECONFIG'] == str(tmp_path / 'inner')
+    assert late.KUBE_CONFIG_DEFAULT_LOCATION == os.environ['KUBECONFIG'] == 'own'

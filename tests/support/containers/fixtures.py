@@ -1,0 +1,150 @@
+"""Clusters that pull from the tests' registry: an ordinary user's, and root's."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import tempfile
+
+import pytest
+
+from kcore.meta.gvk import EVENTS
+from tests.support.clusters import MODE, PRIVATE, LocalCluster
+from tests.support.conformance.pods import WITHIN_S, World, condition, open_world
+
+ORDINARY = ('unshare', '--map-user=4242', '--map-group=4242')
+"""A user without any capability or subordinate id who can still read this checkout and its interpreter."""
+USERS = (
+    pytest.param('ordinary', marks=pytest.mark.needs('userns')),
+    pytest.param('root', marks=pytest.mark.needs('root')),
+)
+
+
+@pytest.fixture(scope='package', params=USERS)
+def user(request):
+    return request.param
+
+
+def _cluster(user, folder, port_base, *flags):
+    made = LocalCluster(folder / 'cluster', port_base)
+    made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
+    made.settings['KNODE_STATS_PERIOD_S'] = '1'
+    made.is_private = 'private' in flags
+    with tempfile.TemporaryDirectory() as made.host_paths:  # short enough for Unix sockets, and the same on all nodes
+        mount = ('--mount', f'{made.host_paths}:{made.host_paths}') if made.is_private else ()
+        made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry', *flags, *mount).stderr
+        yield made
+        made.down()
+
+
+@pytest.fixture(scope='package')
+def machine(user, registry, tmp_path_factory, port_bases):
+    programs = ('--mount', '/usr:/usr:ro', '--mount', '/etc:/etc:ro') if MODE else ()
+    yield from _cluster(user, tmp_path_factory.mktemp(user), next(port_bases), *MODE, *programs)
+
+
+@pytest.fixture(scope='package')
+def private_machine(user, registry, tmp_path_factory, port_bases):
+    """A cluster in the private mode. Its nodes have the machine's folder `shared` at three paths, and one device each.
+
+    `published` maps ports of its nodes to those of localhost.
+    """
+    base, folder = next(port_bases), tmp_path_factory.mktemp(f'private-{user}')
+    (shared := folder / 'shared').mkdir()
+    published = {80: base + 90, 9100: base + 91, 18090: base + 92, 30080: base + 93}
+    flags = [word for target, port in published.items() for word in ('--publish', f'{port}:{target}')]
+    flags += ['--mount', f'{shared}:/mnt/shared', '--mount', f'{shared}:/mnt/read-only:ro']
+    flags += ['--mount', f'{shared}:/etc/ssl']  # it covers a mount of the node's own
+    devices = {'name': 'gpu', 'files': ['/dev/ptmx:/dev/gpu{index}'], 'mounts': [f'{shared}:/opt/gpu:ro']}
+    (folder / 'devices.yaml').write_text(json.dumps([devices]))
+    for made in _cluster(user, folder, base, *PRIVATE, *flags, '--devices', str(folder / 'devices.yaml')):
+        made.published = published
+        yield made
+
+
+class Pods(World):
+    """A namespace whose pods run images of the test registry. `image` names a recipe, or is a whole reference."""
+
+    def __init__(self, world, machine, registry):
+        super().__init__(world.client, world.namespace)
+        self.machine, self.registry = machine, registry
+        self.single_user = 'one for each container' in machine.printed
+
+    async def create(self, name, *command, image='shell', **spec):
+        return await super().create(name, *command, image=image if '/' in image else self.registry.image(image), **spec)
+
+    async def script(self, text, name='p', **spec):
+        """The lines that a shell script prints."""
+        await self.create(name, 'sh', '-c', f'exec 2>&1; {text}', **spec)
+        pod = await self.until(name, lambda p: p['status'].get('phase') in {'Succeeded', 'Failed'})
+        assert 'StartError' not in str(pod['status']), pod['status']['containerStatuses']
+        return (await self.logs(name)).splitlines()
+
+    async def ready(self, name):
+        pod = await self.until(name, lambda p: condition(p, 'Ready') == 'True' or p['status'].get('phase') == 'Failed')
+        assert pod['status']['phase'] != 'Failed', (pod['status'], await self.logs(name))
+        return pod
+
+    async def idle(self, name='p', **spec):
+        await self.create(name, 'sh', '-c', 'trap exit TERM; sleep 600 & wait', **spec)
+        return await self.ready(name)
+
+    def host_path(self):
+        """A new directory of the machine that a `hostPath` reaches under the same name."""
+        return tempfile.mkdtemp(dir=self.machine.host_paths)
+
+    def kubectl(self, *words, **more):
+        return self.machine.kubectl('-n', self.namespace, *words, **more).stdout
+
+    def sh(self, pod, text, *flags):
+        return self.kubectl('exec', pod, *flags, '--', 'sh', '-c', text).strip()
+
+    def uid_of(self, pod, pid):
+        """The uid that a process sees for itself. With one id, its status shows that of the reader."""
+        column = f'cat /proc/{pid}/uid_map' if self.single_user else f'grep Uid /proc/{pid}/status | tr -d Uid:'
+        return int(self.sh(pod, column).split()[0])
+
+    async def event(self, reason, saying=''):
+        """Wait for an event with this reason whose message contains `saying`, and return the message.
+
+        The agent repeats a failed step, and its first failure can be another one: a controller has yet to write.
+        """
+        seen = []
+        watch = self.client.watch(EVENTS, self.namespace, resource_version='', field_selector=f'reason={reason}')
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WITHIN_S):
+                async for event in watch:
+                    if event.type == 'ADDED':
+                        seen.append(event.object['message'])
+                        if saying in seen[-1]:
+                            return seen[-1]
+        pytest.fail(f'no event {reason} says {saying!r}; those with this reason say {seen}')
+
+
+@pytest.fixture
+async def pods(machine, registry):
+    async with open_world(machine) as world:
+        yield Pods(world, machine, registry)
+
+
+@pytest.fixture
+async def private_pods(private_machine, registry):
+    async with open_world(private_machine) as world:
+        yield Pods(world, private_machine, registry)
+
+
+@pytest.fixture(scope='package')
+def default_machine(request, user, registry, tmp_path_factory, port_bases):
+    """A cluster in the default mode, even if `machine` is private."""
+    if MODE:
+        yield from _cluster(user, tmp_path_factory.mktemp(f'default-{user}'), next(port_bases))
+    else:
+        yield request.getfixturevalue('machine')
+
+
+@pytest.fixture
+async def default_pods(default_machine, registry):
+    async with open_world(default_machine) as world:
+        yield Pods(world, default_machine, registry)

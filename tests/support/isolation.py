@@ -1,0 +1,38 @@
+"""A pytest plugin that keeps parallel workers from sharing ports and files.
+
+Each worker has a home directory of its own. As root it also has a network namespace with nothing but loopback.
+An ordinary user's workers stay in the machine's network, because a user namespace would change what the tests of
+containers observe. `tests/support/ports.py` shares the ports out among them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from collections.abc import Iterator
+
+import pytest
+
+from knode.network.netns import links
+from knode.network.netns.netlink import Netlink
+from knode.runtime.shim import kernel
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if not hasattr(config, 'workerinput'):
+        return
+    try:
+        kernel.unshare(kernel.CLONE_NEWNET)
+    except PermissionError:
+        return
+    with contextlib.closing(Netlink.open(socket.NETLINK_ROUTE)) as routing:
+        routing.ask(links.up(links.LOOPBACK))
+
+
+@pytest.fixture(scope='session', autouse=True)
+def _own_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv('HOME', str(tmp_path_factory.mktemp('worker-home')))
+        for name in ('XDG_CACHE_HOME', 'XDG_CONFIG_HOME', 'XDG_DATA_HOME', 'KUBECONFIG'):
+            patch.delenv(name, raising=False)
+        yield

@@ -1,0 +1,13 @@
+"""Builds the admission policies whose expressions are type-checked."""
+
+from __future__ import annotations
+
+from typing import Any
+
+
+def policy(*expressions: str, **spec: Any) -> dict[str, Any]:
+    rule = {'operations': ['*'], 'apiGroups': ['apps', ''], 'apiVersions': ['v1'],
+            'resources': ['deployments', 'replicasets', 'deployments/scale', '*/status', 'nothing']}  # fmt: skip
+    validations = [{'expression': e} for e in expressions]
+    constraints = {'resourceRules': [rule]}
+    return {'metadata': {'name': 'p'}, 'spec': {'matchConstraints': constraints, 'validations': validations, **spec}}

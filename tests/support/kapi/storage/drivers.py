@@ -1,0 +1,29 @@
+"""Helpers that update and watch a storage driver."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+from kapi.storage.base import Batch, Event, Versioned
+from tests.support.waiting import WITHIN_S
+
+PODS = '/registry/pods/'
+
+
+async def take(watch: AsyncIterator[Batch], count: int) -> list[Event]:
+    """The next `count` events, whatever batches they come in."""
+    found: list[Event] = []
+    async with asyncio.timeout(WITHIN_S):
+        while len(found) < count:
+            found += (await anext(watch)).events
+    assert len(found) == count
+    return found
+
+
+def setting(new: bytes) -> Any:
+    async def change(_: Versioned) -> bytes:
+        return new
+
+    return change

@@ -1,0 +1,13 @@
+"""Builds workloads and their pod templates."""
+
+from __future__ import annotations
+
+CONTAINERS = [{'name': 'c', 'image': 'x', 'resources': {'requests': {'cpu': '100m'}}}]
+
+
+def template(app: str, **spec) -> dict:
+    return {'metadata': {'labels': {'app': app}}, 'spec': {'containers': CONTAINERS, **spec}}
+
+
+def workload(app: str, **spec) -> dict:
+    return {'selector': {'matchLabels': {'app': app}}, 'template': template(app), **spec}

@@ -1,0 +1,27 @@
+"""Runs a program in a container with limits."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+
+from knode.runtime.driver import Limits, Mount, Root
+from tests.support.waiting import until
+
+LIMITS = Limits(cpu_milli=1500, memory_bytes=1 << 29)
+
+
+async def output(rig, handle, script, variables=(), shared=()):
+    """What a script prints in a container whose image has this machine's programs."""
+    image = Path(tempfile.mkdtemp(dir=rig.root))
+    (layer := image / 'layer').mkdir()
+    for name in ('bin', 'lib', 'lib64'):
+        (layer / name).symlink_to(f'usr/{name}')
+    record = await rig.start(
+        handle, '/bin/sh', '-c', script, cwd='/', limits=LIMITS, env=dict(variables),
+        root=Root([str(layer)], str(image / 'upper'), str(image / 'work')),
+        mounts=[Mount(path, path, read_only=True) for path in ('/usr', '/etc', *shared)],
+    )  # fmt: skip
+    await until(lambda: rig.record(handle, record.id).finished_ns, within_s=600)
+    assert record.started_ns, record.message
+    return [line.split(' ', 3)[3] for line in Path(record.log).read_text().splitlines()]

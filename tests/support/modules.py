@@ -1,0 +1,8 @@
+"""The product's modules."""
+
+from __future__ import annotations
+
+from scripts.imports import PACKAGES, ROOT, module_files
+
+ALL = {name: path for package in PACKAGES for name, path in module_files(ROOT, package).items()}
+"""The file of each module, by the module's name."""

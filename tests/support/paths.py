@@ -1,0 +1,6 @@
+"""The folders of this checkout."""
+
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+TESTS = ROOT / 'tests'

@@ -1,0 +1,32 @@
+"""Opens a node's images, and pulls one."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcore.env import Env
+from knode.images.reference import parse
+from knode.images.registry.hosts import Hosts
+from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.installer import Progress
+from knode.images.registry.keyring import Keyring
+
+
+@pytest.fixture
+async def open_images(tmp_path):
+    """A function that opens the image stores of several nodes with one root."""
+    opened = []
+
+    async def make(node='a', hosts=None):
+        images = RegistryImages(Env.real(), Place(tmp_path / 'layers', node, 'amd64', hosts or Hosts(), tmp_path))
+        await images.prepare()
+        opened.append(images)
+        return images
+
+    yield make
+    for images in opened:
+        await images.close()
+
+
+async def pull(images, registry, name):
+    return await images.pull(parse(f'{registry.address}/{name}'), Keyring(), Progress())

@@ -1,0 +1,38 @@
+"""A pytest plugin that skips tests by their `needs` marks, and lists the unmet needs at the end."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from tests.support.needs import NEEDS, complaint, is_fatal, is_met
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line('markers', 'needs(*names): what a test needs, from tests/support/needs.py')
+
+
+def needs_of(item: pytest.Item) -> list[str]:
+    names = sorted({name for mark in item.iter_markers('needs') for name in mark.args})
+    if unknown := [name for name in names if name not in NEEDS]:
+        raise pytest.UsageError(f'{item.nodeid} needs {unknown[0]!r}, which tests/support/needs.py does not list')
+    return names
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if unmet := [name for name in needs_of(item) if not is_met(name)]:
+        reason = '\n'.join(map(complaint, unmet))
+        if any(map(is_fatal, unmet)):
+            pytest.fail(f'{reason}\nWith CI=true a missing program is a failure.', pytrace=False)
+        pytest.skip(reason)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    skipped = terminalreporter.stats.get('skipped', ())
+    reasons = Counter(line for report in skipped for line in report.longrepr[2].removeprefix('Skipped: ').splitlines())
+    if reasons:
+        terminalreporter.section('skipped tests', yellow=True)
+        for reason, count in sorted(reasons.items()):
+            terminalreporter.line(f'{count:5}  {reason}')

@@ -1,0 +1,16 @@
+"""The options with which a user runs pytest."""
+
+from __future__ import annotations
+
+AS_A_USER = (
+    '-q',
+    '-p',
+    'no:asyncio',
+    '-p',
+    'no:kubeling',
+    '-p',
+    'kctl.pytest_plugin',
+    '-p',
+    'tests.support.testing.thread_switches',
+)
+"""A user's pytest options: without pytest-asyncio, and with our plugin whether Kubeling is installed or not."""

@@ -1,0 +1,96 @@
+"""A pytest plugin for the tiers of tests, each of which is a folder of `tests/`.
+
+It chooses the folders that a run collects, keeps processes out of the lower tiers, and names the slow tests.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Callable, Generator
+from pathlib import Path
+
+import pytest
+
+UNIT = 'tests/unit/'
+SERVERS = 'tests/servers/'
+PROCESSES = 'tests/processes/'
+MISSION = 'tests/processes/mission/'
+"""The few tests with real processes that the quick run has too."""
+BUDGETS_S = {UNIT: 2, SERVERS: 20, PROCESSES: 120}
+"""The summary names a test that takes longer than this. The test does not fail, because machines differ."""
+MOST_NAMED = 10
+LEFT_OUT = (
+    f'Left for ./scripts/test --full: whole servers and simulations ({SERVERS}),',
+    f'and most tests of real processes, containers and outside programs ({PROCESSES}).',
+)
+_STARTED = pytest.StashKey[list[str]]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption('--full', action='store_true', help='run all three tiers')
+    parser.addoption('--rest', action='store_true', help='run only what --full adds')
+
+
+def _folders(config: pytest.Config) -> tuple[str, ...]:
+    """The folders to collect, slowest first. There are none if the command line names its own paths."""
+    if config.args_source != pytest.Config.ArgsSource.TESTPATHS:
+        return ()
+    if config.getoption('rest'):
+        return PROCESSES, SERVERS
+    if any(config.getoption(name, None) for name in ('full', 'keyword', 'markexpr', 'lf')):
+        return PROCESSES, SERVERS, UNIT
+    return MISSION, UNIT
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.args = list(_folders(config)) or config.args
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption('rest') and collection_path == config.rootpath / MISSION:
+        return True
+    return None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Record the processes that a test of the lower tiers starts, or one of its fixtures."""
+    started = item.stash[_STARTED] = []
+
+    def recording(start: Callable[..., object]) -> Callable[..., object]:
+        def call(*args: object, **kwargs: object) -> object:
+            started.append(f'{start.__qualname__}{args[1:]}')
+            return start(*args, **kwargs)
+
+        return call
+
+    with pytest.MonkeyPatch.context() as patch:
+        if item.nodeid.startswith((UNIT, SERVERS)):
+            patch.setattr(subprocess.Popen, '__init__', recording(subprocess.Popen.__init__))
+            patch.setattr(os, 'fork', recording(os.fork))
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
+    result = yield
+    started = item.stash[_STARTED]
+    if started:
+        pytest.fail(f'This test starts a process, so it belongs in {PROCESSES}: {started[0]}', pytrace=False)
+    return result
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    passed = sorted(terminalreporter.stats.get('passed', ()), key=lambda report: report.duration, reverse=True)
+    for tier, budget_s in BUDGETS_S.items():
+        slow = [report for report in passed if report.nodeid.startswith(tier) and report.duration > budget_s]
+        if slow:
+            terminalreporter.line(f'Over the budget of {budget_s} s for a test in {tier}:')
+        for report in slow[:MOST_NAMED]:
+            terminalreporter.line(f'{report.duration:7.1f} s  {report.nodeid}')
+        if len(slow) > MOST_NAMED:
+            terminalreporter.line(f'    and {len(slow) - MOST_NAMED} more; --durations=N lists them')
+    if MISSION in _folders(config):
+        for line in LEFT_OUT:
+            terminalreporter.line(line)

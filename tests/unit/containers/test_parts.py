@@ -1,0 +1,87 @@
+"""The parts of the container runtime that need no cluster."""
+
+from __future__ import annotations
+
+import re
+import signal
+from pathlib import Path
+
+import pytest
+
+from knode.node.errors import RunError, ShimError
+from knode.pods import isolation, security
+from knode.pods.steps.image import signal_number
+from knode.pods.volumes.etc import without_local_servers
+from knode.runtime import shim_v1
+from knode.runtime.driver import ContainerSpec, Root
+from knode.runtime.shim import accounts, seccomp
+from knode.runtime.shim.syscalls import TABLE
+
+HEADERS = ('/usr/include/x86_64-linux-gnu/asm/unistd_64.h', '/usr/include/asm-generic/unistd.h')
+
+
+@pytest.mark.parametrize('column', [0, 1], ids=['x86-64', 'aarch64'])
+@pytest.mark.needs('linux-headers')
+def test_system_calls_have_the_numbers_of_the_kernels_headers(column):
+    known = {n: int(v) for n, v in re.findall(r'#define __NR_(\w+)\s+(\d+)', Path(HEADERS[column]).read_text())}
+    if column:  # the generic header numbers these two under the names that 32 and 64 bits share
+        shared = dict(re.findall(r'#define __NR3264_(\w+)\s+(\d+)', Path(HEADERS[column]).read_text()))
+        known |= {'fstat': int(shared['fstat']), 'newfstatat': int(shared['fstatat'])}
+    assert {name: row[column] for name, row in TABLE.items()} == {name: known.get(name) for name in TABLE}
+
+
+def test_the_default_profile_names_only_calls_that_have_numbers():
+    assert set(' '.join(seccomp.NEEDS.values()).split()) <= TABLE.keys()
+
+
+@pytest.mark.parametrize(
+    ('of_image', 'wishes', 'found'),
+    [
+        ('', {}, (0, 0, [], '/root')),
+        ('app', {}, (1000, 100, [50], '/app')),
+        ('1000:staff', {}, (1000, 50, [50], '/app')),
+        ('app', {'runAsGroup': 7}, (1000, 7, [50], '/app')),
+        ('app:staff', {'runAsUser': 4321}, (4321, 0, [], '/')),
+        ('app', {'runAsUser': 0}, (0, 0, [], '/root')),
+    ],
+)
+def test_users_are_resolved_by_the_accounts_of_the_image(of_image, wishes, found, tmp_path, monkeypatch):
+    (tmp_path / 'passwd').write_bytes(b'# \xff\n+::::::\nroot:x:0:0::/root:/bin/sh\r\n\napp:x:1000:100::/app:/bin/sh')
+    (tmp_path / 'group').write_bytes(b'root:x:0:\nstaff:x:50:other,app\r\n')
+    monkeypatch.setattr(accounts, '_rows', lambda path, n, rows=accounts._rows: rows(tmp_path / Path(path).name, n))
+    assert accounts.resolve(security.image_user({}, {}, wishes, of_image)) == found
+
+
+def test_stop_signals_are_read_as_dockerfiles_write_them():
+    texts = ('', 'SIGQUIT', 'quit', '9', 'SIGRTMIN+3', 'RTMAX-1')
+    assert [*map(signal_number, texts)] == [0, 3, 3, 9, signal.SIGRTMIN + 3, signal.SIGRTMAX - 1]
+    for text in ('SIGNOPE', '999', '-1'):
+        with pytest.raises(RunError, match='unknown stop signal'):
+            signal_number(text)
+
+
+def pod(*images, network=None):
+    meta = {'annotations': {isolation.NETWORK: network} if network else {}}
+    return {'metadata': meta, 'spec': {'containers': [{'name': 'c', 'image': image} for image in images]}}
+
+
+def test_programs_of_the_machine_use_its_network_unless_the_pod_or_the_node_asks_otherwise():
+    own = isolation.wants_own_network
+    assert own(pod('nginx'), 'auto')
+    assert not any(own(pod('nginx', image), 'auto') for image in ('host:/bin/x', 'py://a:b', 'venv:/r.txt'))
+    assert own(pod('host:/bin/x'), 'own')
+    assert own(pod('host:/bin/x', network='own'), 'host')
+    assert not own(pod('nginx', network='host'), 'auto')
+    with pytest.raises(ShimError, match='must be "own", "host" or "auto"'):
+        own(pod('nginx', network='yes'), 'auto')
+
+
+def test_the_stub_resolver_of_the_machine_is_replaced_by_the_clusters():
+    found = without_local_servers('nameserver 127.0.0.53\nsearch lan\n', '127.96.0.10')
+    assert found == 'nameserver 127.96.0.10\nsearch lan\n'
+
+
+def test_a_shim_of_the_first_release_is_never_given_an_image():
+    spec = ContainerSpec('i', 'c', 0, ['true'], {}, '/', 'log', root=Root(['/layer'], '/upper', '/work'))
+    with pytest.raises(RunError, match='recreate the pod'):
+        shim_v1.start_spec(spec, ())

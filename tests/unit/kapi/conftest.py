@@ -1,0 +1,5 @@
+"""The fixtures of the tests in this folder."""
+
+from tests.support.kapi.fixtures import authority, env
+
+__all__ = ['authority', 'env']

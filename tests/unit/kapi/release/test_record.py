@@ -1,0 +1,83 @@
+"""The release as a property of the store: who decides it, and how running servers and clients follow a change."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import asdict
+
+import pytest
+
+from kapi.release import record
+from kapi.storage.cache import MASTER_LEASES
+from kapi.storage.urls import open_storage
+from kcore import tasks
+from kcore.features.choice import INHERITED, Choice, Wish, wish_file
+from kcore.features.gates import DEFAULT
+from kcore.statefile import write_state
+from tests.support.kapi.server.settings import settings
+
+
+@pytest.fixture
+def storage(env):
+    return open_storage('memory://', env)
+
+
+@pytest.fixture
+def start(authority, storage, env):
+    return lambda **flags: record.settle(storage, settings(authority, **flags), env.disk)
+
+
+async def test_an_empty_store_gets_the_newest_release_and_an_older_store_stays_at_the_oldest(start, storage):
+    assert await start() == Choice(DEFAULT.release)
+    await storage.delete(record.KEY)
+    await storage.create('/registry/namespaces/default', b'{}')
+    revision = await storage.current_revision()
+    assert await start() == await start(kubernetes_version='1.33') == INHERITED
+    assert await storage.current_revision() == revision
+
+
+async def test_a_server_without_flags_serves_what_an_earlier_one_was_told(start):
+    chosen = await start(
+        kubernetes_version='1.34', feature_gates='ContainerRestartRules=true', runtime_config='batch/v1=false'
+    )
+    assert await start() == chosen == Choice('1.34', ('ContainerRestartRules=true',), ('batch/v1=false',))
+    assert await start(kubernetes_version='1.36', feature_gates='') == Choice('1.36', (), ('batch/v1=false',))
+    with pytest.raises(tasks.BadSetting, match='cannot move down'):
+        await start(kubernetes_version='1.34')
+
+
+async def test_servers_that_start_together_on_an_empty_store_agree(start):
+    assert {*await asyncio.gather(start(kubernetes_version='1.35'), start(), start())} == {Choice('1.35')}
+
+
+async def test_the_wish_that_kctl_leaves_is_fulfilled_once(start, storage, env, tmp_path):
+    file = tmp_path / 'release.json'
+    write_state(env.disk, file, asdict(Choice('1.33')))
+    assert await start(release_file=file) == Choice('1.33')
+    write_state(env.disk, wish_file(file), asdict(Wish('1.34')))
+    assert await start(release_file=file) == Choice('1.34')
+    await record.change(storage, Wish('1.35'), '')
+    assert await start(release_file=file) == Choice('1.35')
+
+
+async def test_the_record_of_a_later_kubeling_stops_the_server(start, storage):
+    await storage.create(record.KEY, b'{"release": "1.99", "more": 1}')
+    with pytest.raises(tasks.BadSetting, match='needs a newer Kubeling'):
+        await start()
+
+
+async def test_a_move_waits_for_api_servers_that_could_not_follow(start, storage):
+    await storage.create('/registry/namespaces/default', b'{}')
+    await storage.create(f'{MASTER_LEASES}127.0.0.2:6443', b'{"renewed": ""}')
+    assert (await start(feature_gates='PodLevelResources=true')).release == '1.33'
+    with pytest.raises(tasks.BadSetting, match=r'127\.0\.0\.2:6443 runs a Kubeling that serves only 1\.33'):
+        await start(kubernetes_version='1.34')
+    assert (await start(kubernetes_version='1.34', advertise='127.0.0.2:6443')).release == '1.34'
+
+
+async def test_a_kind_with_objects_is_not_turned_off(start, storage):
+    await start()
+    await storage.create('/registry/batch/cronjobs/default/a', b'{}')
+    with pytest.raises(tasks.BadSetting, match=r'cronjobs\.batch would no longer be served'):
+        await start(runtime_config='batch/v1=false')
+    assert (await start(runtime_config='batch/v1/jobs=false')).runtime_config == ('batch/v1/jobs=false',)

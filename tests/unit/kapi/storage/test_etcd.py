@@ -1,0 +1,28 @@
+"""What the storage suite does not cover of etcd: failures, logins, and other programs' keys."""
+
+from __future__ import annotations
+
+import pytest
+
+from kapi.storage.urls import open_storage
+from kcore.env import Env
+
+
+@pytest.mark.parametrize(
+    ('url', 'complaint'),
+    [
+        *((f'etcd://me:secret{c}x@a', 'password_file') for c in 'x/?#'),
+        ('etcd://a?user=me&password=secret', 'password_file'),
+        ('etdc://me:secret@a', 'the schemes are'),
+        *((f'etcd://{hosts}', 'HOST') for hosts in ('', 'a,', 'a:99999', 'https://a', 'a..b')),
+        ('etcd://a/registry', 'other clusters'),
+        ('etcd://a?cacert=x', "no parameter 'cacert'"),
+        ('etcd://a?cert=x', 'needs the parameter ca'),
+        ('etcd://a?compact=yes', 'auto, always or never'),
+        ('etcd://a?deadline_s=nan', 'positive number'),
+    ],
+)
+def test_a_wrong_url_is_explained_without_its_password(url, complaint):
+    with pytest.raises(ValueError, match=complaint) as refusal:
+        open_storage(url, Env.real())
+    assert 'secret' not in str(refusal.value)

@@ -1,0 +1,78 @@
+"""Deferred import work behaves as the original does, and no program imports what it does not use."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+import gc
+import inspect
+import ssl
+import sys
+
+import pytest
+
+from kcore import imports
+from kcore.env import Env
+from kctl.local.pki import Authority
+
+
+def define(options):
+    @dataclasses.dataclass(**options)
+    class Base:
+        a: int
+        b: tuple = dataclasses.field(default_factory=tuple, repr=False)
+
+    class Derived(Base):
+        def __init__(self):
+            super().__init__(a=7)
+
+    return Base, Derived
+
+
+USES = (
+    lambda base, derived: derived().a,
+    lambda base, derived: repr(base(a=1)),
+    lambda base, derived: (base(a=1) == base(a=1), base(a=1) != base(a=2), base(a=7) == derived()),
+    lambda base, derived: base(a=1) < base(a=2),
+    lambda base, derived: len({base(a=1), base(a=1)}),
+    lambda base, derived: setattr(base(a=1), 'a', 2),
+    lambda base, derived: delattr(base(a=1), 'a'),
+    lambda base, derived: base(),
+    lambda base, derived: copy.deepcopy(dataclasses.replace(base(a=1), b=(2,))).b,
+    lambda base, derived: str(inspect.signature(base)),
+)
+
+
+def outcome(use, classes):
+    try:
+        return use(*classes)
+    except (TypeError, AttributeError) as e:
+        return type(e), str(e)
+
+
+@pytest.mark.parametrize('options', ['', 'frozen', 'frozen slots order', 'slots kw_only unsafe_hash'])
+def test_a_deferred_dataclass_behaves_like_a_plain_one(options):
+    options = dict.fromkeys(options.split(), True)
+    for use in USES:
+        with imports.quickly():
+            deferred = define(options)
+        assert inspect.isfunction(vars(deferred[0])['__init__']) == (sys.version_info >= (3, 13))
+        assert [outcome(use, deferred) for _ in range(2)] == [outcome(use, define(options))] * 2
+        deferred[0](a=1)  # on Python 3.12, `inspect.signature` alone does not count as a use
+        assert inspect.isfunction(vars(deferred[0])['__init__'])
+
+
+def test_the_authorities_of_the_system_are_read_at_the_first_connection(tmp_path, monkeypatch):
+    monkeypatch.setenv('SSL_CERT_FILE', str(Authority(tmp_path, Env.real()).file))
+    with imports.quickly():
+        context = ssl.create_default_context()
+    assert context.get_ca_certs() == []
+    context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname='localhost')
+    assert context.get_ca_certs() == ssl.create_default_context().get_ca_certs() != []
+
+
+def test_a_failed_import_restores_all_that_was_patched():
+    before = dict(vars(dataclasses)), ssl.SSLContext.set_default_verify_paths, gc.isenabled()
+    with pytest.raises(ImportError), imports.quickly(), imports.quickly():
+        raise ImportError
+    assert (vars(dataclasses), ssl.SSLContext.set_default_verify_paths, gc.isenabled()) == before

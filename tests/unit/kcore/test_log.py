@@ -1,0 +1,32 @@
+"""Logging, as each process sets it up."""
+
+from __future__ import annotations
+
+import io
+import json
+import sys
+
+import structlog
+
+from kcore import log
+
+
+def test_a_traceback_on_a_terminal_shows_no_local_variables(monkeypatch):
+    monkeypatch.setattr(sys, 'stderr', stream := io.StringIO())
+    log.setup('x', json=False, final=False)
+    password = 'a' * 3 + 'secret'
+    try:
+        raise ValueError(len(password))
+    except ValueError:
+        structlog.get_logger().exception('failed')
+    assert 'ValueError: 9' in stream.getvalue()
+    assert password not in stream.getvalue()
+
+
+def test_a_later_setup_and_a_new_standard_error_reach_a_logger_in_use(monkeypatch):
+    logger = structlog.get_logger()
+    for component in ('supervisor', 'its fork'):
+        monkeypatch.setattr(sys, 'stderr', stream := io.StringIO())
+        log.setup(component, level='warning' if component == 'supervisor' else 'info', final=False)
+        logger.info('started')
+    assert json.loads(stream.getvalue()).items() >= {'event': 'started', 'component': 'its fork'}.items()

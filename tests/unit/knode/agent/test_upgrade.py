@@ -1,0 +1,59 @@
+"""A pod that an agent of commit 7cb9d41 left running, as its checkpoint and its shim's state file describe it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kapi.schemas import schema_for
+from kcore.meta.gvk import PODS
+from knode.pods.checkpoint import Checkpoint
+from knode.pods.model import View
+from knode.pods.plan import decide
+from knode.runtime.driver import Record
+from knode.runtime.shim.state import latest
+from knode.runtime.shim_v1 import exec_spec
+from tests.support.paths import TESTS
+
+FILES = TESTS / 'golden' / 'node-7cb9d41'
+
+
+@pytest.fixture
+def checkpoint():
+    return Checkpoint.from_json((FILES / 'pod.json').read_bytes())
+
+
+@pytest.fixture
+def records():
+    return [Record.from_json(r) for r in latest((FILES / 'shim.json').read_bytes())['containers']]
+
+
+@pytest.mark.parametrize('normalised', [False, True])
+def test_no_container_of_a_pod_from_an_older_release_is_started_or_stopped(checkpoint, records, normalised):
+    if normalised:  # as the API server now serves it
+        assert schema_for(PODS).sift(checkpoint.pod)
+    handle = checkpoint.handle
+    by_name = {name: [r for r in records if r.name == name] for name in ('web', 'crash')}
+    now = max(r.started_ns for r in records) / 1e9 + 1
+    view = View(checkpoint.pod, by_name, now, f'{handle.pid}-{handle.start_ticks}')
+    assert [(r.name, r.attempt, r.running) for r in records] == [
+        ('web', 0, True),
+        ('crash', 0, False),
+        ('crash', 1, True),
+    ]
+    assert decide(view).actions == ()
+
+
+def test_an_exec_in_a_container_of_an_older_release_gets_its_user_and_mounts(records):
+    spec = exec_spec(records[-1], ['id'])
+    assert (spec['uid'], spec['gid'], spec['no_new_privs'], spec['capabilities']) == (1000, 1000, True, ())
+    assert (spec['mount_pid'], Path(spec['cwd']).name) == (records[-1].pid, 'crash')
+
+
+def test_the_records_of_an_older_release_survive_a_round_trip(records):
+    raw = latest((FILES / 'shim.json').read_bytes())['containers']
+    for record, before in zip(records, raw, strict=True):
+        assert Record.from_json(record.to_json()) == record
+        assert record.facts.ready is before['meta'].get('ready')
+        assert record.facts.backoff_s == before['meta']['backoff_s']

@@ -1,0 +1,277 @@
+"""Two agents' proxies in one process, joined by a real TLS link."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import random
+import socket
+from functools import partial
+from ipaddress import IPv4Network
+
+import pytest
+from hypothesis import given, seed
+from hypothesis import strategies as st
+
+from kclient.informer import Store
+from kcore.contracts.ingress import LABELS
+from kcore.env import Env
+from kcore.network.tls import Identity
+from kctl.local.credentials import Leaf
+from kctl.local.pki import Authority
+from knode.network.mesh import ingress, offers
+from knode.network.mesh.carrier import Carrier
+from knode.network.mesh.frames import HEAD, PAYLOAD_BYTES_MAX, WINDOW_BYTES, BadFrame, Kind, Open, Reader
+from knode.network.mesh.inbound import Listener
+from knode.network.mesh.outbound import Dialler
+from knode.network.mesh.peers import Peer, Table, cluster_mode
+from knode.network.proxy.model import Backend, Frontend, Plan, Target
+from knode.network.proxy.ports import Ports
+from knode.network.proxy.sockets import abort
+from knode.network.proxy.work import Work
+from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, NET, POD, VIP
+from tests.support.waiting import until
+
+PORT = 14_000 + os.getpid() // 20 % 2_000
+
+
+@pytest.fixture(scope='module')
+def identity(tmp_path_factory):
+    folder, env = tmp_path_factory.mktemp('pki'), Env.real()
+    signer = Authority(folder, env)
+
+    def make(user, *groups, serves=()):
+        return Identity(env, signer.ensure(Leaf(user + ''.join(groups), user, groups, serves)), [folder / 'ca.crt'])
+
+    return make
+
+
+class Pair:
+    def __init__(self, identity, stack):
+        env = Env.real()
+        self.identity, self.stack, self.loop = identity, stack, asyncio.get_running_loop()
+        self.near, self.far = (Work(env.clock, lambda: 24) for _ in range(2))
+        self.ports, self.offers, self.nodes = Ports(self.near, lambda *why: None), offers.Offers(), {'near'}
+        self.sock = stack.enter_context(socket.create_server(('127.0.0.1', 0)))
+        self.table = Table(NEAR, [Peer('far', FAR, *self.sock.getsockname())], ())
+        tls = identity('system:node:near', 'system:nodes').client
+        dialler = partial(Dialler, env=env, ports=self.ports, tls=tls, warn=lambda *event: None)
+        self.near.remote = self.carrier = Carrier('10.99.0.1', self.table, self.near, dialler)
+        self.services, self.far_ports = (
+            Store({ingress.INDEX: ingress.proxy_addresses}),
+            Ports(self.far, lambda *why: None),
+        )
+        stack.callback(self.far_ports.close)
+        self.pod = self.keep(socket.create_server((POD, PORT)))
+
+    def keep(self, sock):
+        sock.setblocking(False)
+        return self.stack.enter_context(sock)
+
+    async def listen(self):
+        is_ingress = partial(ingress.is_ingress, self.services, self.far_ports)
+        self.listener = Listener(
+            self.far, self.offers, is_node=self.nodes.__contains__, is_pod=POD.__eq__, is_ingress=is_ingress
+        )
+        self.stack.callback(self.listener.close)
+        await self.listener.start(self.sock.dup(), self.identity('far', serves=('127.0.0.1',)).server())
+
+    def lead_to(self, *addresses):
+        target = Target('d/s', 'd/s', tuple(Backend(ip, PORT) for ip in addresses))
+        self.ports.set('d/s', Plan({Frontend(protocol, VIP, PORT): target for protocol in ('TCP', 'UDP')}, {}))
+
+    def dial(self):
+        return self.keep(socket.create_connection((VIP, PORT), source_address=(CLIENT, 0)))
+
+    async def connect(self):
+        return self.dial(), self.keep((await self.loop.sock_accept(self.pod))[0])
+
+    async def read(self, sock):
+        found = bytearray()
+        while data := await self.loop.sock_recv(sock, 1 << 16):
+            found += data
+        return found
+
+    async def write(self, sock, data):
+        await self.loop.sock_sendall(sock, data)
+        sock.shutdown(socket.SHUT_WR)
+
+
+@pytest.fixture
+async def pair(identity):
+    with contextlib.ExitStack() as stack:
+        made = Pair(identity, stack)
+        await made.listen()
+        await made.carrier.follow(made.table)
+        await made.carrier.tried()
+        made.lead_to(POD)
+        yield made
+        made.ports.close()
+        await made.carrier.close()
+    await until(lambda: not made.listener.links)
+    await until(lambda: not any(work.connections or work.flows or work.relays for work in (made.near, made.far)))
+
+
+async def test_many_connections_share_one_link_and_the_pod_sees_the_client(pair):
+    async def exchange(client, server, data):
+        assert server.getpeername()[0] == CLIENT
+        for sender, receiver in ((client, server), (server, client)):
+            assert (await asyncio.gather(pair.write(sender, data), pair.read(receiver)))[1] == data
+
+    sizes = [0, 1, WINDOW_BYTES, 5 * WINDOW_BYTES + 1, *range(1000, 1020)]
+    await asyncio.gather(*[exchange(*await pair.connect(), random.Random(n).randbytes(n)) for n in sizes])
+    [link] = pair.listener.links
+    await until(lambda: not link.streams and not pair.near.connections)
+
+
+async def test_a_pod_that_does_not_read_stalls_only_its_own_connection(pair):
+    flood, deaf = await pair.connect()
+    size = 32 << 20
+    writing = asyncio.create_task(pair.write(flood, bytes(size)))
+    for _ in range(30):
+        client, server = await pair.connect()
+        await pair.write(client, b'x')
+        assert await pair.read(server) == b'x'
+    assert pair.near.bytes < size / 2
+    assert len(await pair.read(deaf)) == size
+    await writing
+
+
+@pytest.mark.parametrize('address', [str(FAR[6]), f'{NET}.9.5'], ids=['no pod there', 'unknown node'])
+async def test_a_program_of_the_machine_never_answers_for_a_remote_address(pair, address):
+    impostor = pair.keep(socket.create_server((address, PORT)))
+    pair.lead_to(address)
+    with pytest.raises(ConnectionResetError):
+        await pair.read(pair.dial())
+    pair.lead_to(address, POD)
+    for _ in range(2):
+        await pair.connect()
+    with pytest.raises(BlockingIOError):
+        impostor.accept()
+
+
+async def test_a_server_admits_the_tcp_ports_of_its_ingress_and_a_dead_server_is_skipped(pair):
+    proxy, other = (f'{NET}.3.1', PORT), (f'{NET}.3.2', PORT)
+    refused = [other, (proxy[0], PORT + 1)]
+    listening, *_ = (pair.keep(socket.create_server(address)) for address in (proxy, *refused))
+    assert not pair.listener.serves(Open(False, proxy, CLIENT))
+    pair.services.put({
+        'metadata': {'name': 's', 'labels': LABELS}, 'spec': {'clusterIP': proxy[0], 'ports': [{'port': PORT}]},
+        'status': {'loadBalancer': {'ingress': [{'ip': other[0]}]}},
+    })  # fmt: skip
+    target = Target('d/s', 'd/s', tuple(Backend(VIP, PORT, via=proxy, through=node) for node in ('dead', 'far')))
+    pair.ports.set('d/s', Plan({Frontend('TCP', VIP, PORT): target}, {}))
+    pair.dial()
+    assert pair.keep((await pair.loop.sock_accept(listening))[0]).getpeername()[0] == CLIENT
+    assert not any(pair.listener.serves(Open(False, address, CLIENT)) for address in refused)
+    assert not pair.listener.serves(Open(True, proxy, CLIENT))
+    listening.close()
+    assert not pair.listener.serves(Open(False, proxy, CLIENT))
+    pair.far_ports.set('d/s', Plan({Frontend('TCP', *proxy): target}, {}))
+    assert not pair.listener.serves(Open(False, proxy, CLIENT)), 'the agent itself listens there'
+
+
+async def test_a_tcp_reset_is_passed_on_as_a_reset(pair):
+    client, server = await pair.connect()
+    server.send(b'x')
+    await pair.loop.sock_recv(client, 1)
+    abort(server)
+    with pytest.raises(ConnectionResetError):
+        await pair.read(client)
+
+
+async def test_a_deleted_node_loses_its_link_until_it_is_back(pair):
+    ends = await pair.connect()
+    pair.nodes.clear()
+    pair.listener.review()
+    for sock in (*ends, pair.dial()):
+        with pytest.raises(ConnectionResetError):
+            await pair.read(sock)
+    pair.nodes.add('near')
+    await until(lambda: any(link.connected for link in pair.carrier.links()))
+    await pair.connect()
+
+
+async def test_datagrams_keep_their_boundaries_and_skip_a_backend_that_refuses(pair):
+    client, server = (pair.keep(socket.socket(type=socket.SOCK_DGRAM)) for _ in range(2))
+    client.bind((CLIENT, 0))
+    server.bind((POD, PORT))
+    pair.lead_to(str(FAR[4]), POD)
+    for data in (b'first', b'', bytes(60_000)):
+        client.sendto(data, (VIP, PORT))
+        got, sender = await pair.loop.sock_recvfrom(server, 1 << 16)
+        assert (got, sender[0]) == (data, CLIENT)
+        server.sendto(data, sender)
+        assert await pair.loop.sock_recv(client, 1 << 16) == data
+
+
+async def test_the_next_agent_gets_new_connections_while_old_ones_go_on(pair):
+    client, server = await pair.connect()
+    old = pair.listener
+    await pair.listen()
+    await old.leave()
+    await pair.connect()
+    assert [len(link.streams) for link in (*old.links, *pair.listener.links)] == [1, 1]
+    await pair.write(server, b'still here')
+    assert await pair.read(client) == b'still here'
+
+
+async def test_a_node_offers_only_its_own_addresses(pair):
+    own, foreign = Frontend('TCP', str(FAR[8]), PORT), Frontend('TCP', CLIENT, PORT)
+    pair.offers.set('pod', [own, foreign])
+    await until(lambda: pair.ports.lead(own))
+    assert pair.ports.lead(foreign) is None
+    for link in pair.listener.links:
+        link.abort()
+    pair.offers.set('pod', [])  # while the link is down
+    await until(lambda: not pair.ports.lead(own))
+
+
+REQUEST = Open(False, (POD, PORT), CLIENT).encode()
+OPEN = HEAD.pack(Kind.OPEN, 1, len(REQUEST)) + REQUEST
+
+
+@pytest.mark.parametrize(
+    ('user', 'sent'),
+    [
+        (('near', 'system:masters'), OPEN),
+        (('system:node:near',), OPEN),
+        (('system:node:near', 'system:nodes'), HEAD.pack(Kind.DATA, 1, PAYLOAD_BYTES_MAX + 1)),
+        (('system:node:near', 'system:nodes'), HEAD.pack(Kind.OPEN, 1, 0)),
+    ],
+    ids=['user', 'no group', 'long frame', 'short request'],
+)
+async def test_a_wrong_user_or_a_bad_frame_ends_the_link(pair, user, sent):
+    with contextlib.suppress(ConnectionError):
+        reader, writer = await asyncio.open_connection(*pair.sock.getsockname(), ssl=pair.identity(*user).client())
+        pair.stack.callback(writer.close)
+        writer.write(sent)
+        await reader.read()
+    with pytest.raises(BlockingIOError):
+        pair.pod.accept()
+
+
+@seed(1)
+@given(st.lists(st.tuples(st.integers(0, 255), st.integers(0, 2**32 - 1), st.binary())), st.integers(1, 30))
+def test_frames_are_read_wherever_the_bytes_are_cut(frames, step):
+    data, reader = b''.join(HEAD.pack(kind, n, len(body)) + body for kind, n, body in frames), Reader()
+    assert [frame for at in range(0, len(data), step) for frame in reader.feed(data[at : at + step])] == frames
+
+
+@pytest.mark.parametrize('offer', [b'', b'7', b'["a",7]', b'["a",{}]', b'["a",[["TCP","x",1]]]', b'["a",[[1]]]'])
+def test_a_malformed_offer_is_a_protocol_error(offer):
+    with pytest.raises(BadFrame):
+        offers.decode(offer, FAR)
+
+
+def test_only_pod_addresses_of_other_machines_have_an_owner():
+    peers = [Peer('far', FAR, '10.0.0.2'), Peer('beside', IPv4Network(f'{NET}.3.0/24'), '10.0.0.1')]
+    table = Table(NEAR, peers, {'10.0.0.1'})
+    asked = POD, CLIENT, f'{NET}.3.2', f'{NET}.4.2', '10.0.0.2'
+    assert [table.owner(address) for address in asked] == ['far', None, None, '', None]
+
+
+def test_the_oldest_node_with_kernel_routes_decides_the_network_mode():
+    peers = [Peer(mode, FAR, '', 1, mode, str(age)) for age, mode in enumerate(['carrier', 'vxlan', 'routes'])]
+    assert (cluster_mode(peers), cluster_mode(peers[:1])) == ('vxlan', 'carrier')

@@ -1,0 +1,132 @@
+"""The API ends up with the pod status that this node reported, even when other writers change it."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+
+from kclient.errors import ApiError
+from kcore.env import Env
+from kcore.metrics import render
+from kcore.tasks import start_detached, stop
+from knode.pods.metrics import KubeletMetrics
+from knode.pods.statuses import Statuses
+
+READY = {'type': 'Ready', 'status': 'True', 'lastProbeTime': None}
+STATUS = {
+    'phase': 'Running',
+    'reason': None,
+    'conditions': [READY],
+    'containerStatuses': [{'name': 'c', 'ready': True}],
+}
+
+
+def pod(revision: int, **status: Any) -> dict[str, Any]:
+    meta = {'name': 'p', 'namespace': 'default', 'uid': 'u', 'resourceVersion': str(revision)}
+    return {'metadata': meta, 'status': status}
+
+
+def shown(**other: Any) -> dict[str, Any]:
+    """STATUS as the API shows it."""
+    return {'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True'}, {'type': 'x.io/mine'}],
+            'containerStatuses': [{'name': 'c', 'ready': True}], 'qosClass': 'Burstable', **other}  # fmt: skip
+
+
+class Api:
+    """A fake API that accepts every patch. Each is a new revision, from 10 on."""
+
+    def __init__(self) -> None:
+        self.patches: list[dict[str, Any]] = []
+
+    async def patch(self, resource: Any, name: str, patch: dict[str, Any], namespace: str, **more: Any) -> Any:
+        self.patches.append(patch['status'])
+        return pod(9 + len(self.patches))
+
+
+async def test_the_delay_until_the_api_has_a_status_is_measured():
+    metrics = KubeletMetrics()
+    await report(Statuses(Api(), Env.real(seed=1), metrics))  # type: ignore[arg-type]
+    assert 'kubelet_pod_status_sync_duration_seconds_count 1.0' in render(metrics.registry).decode()
+
+
+async def report(statuses: Statuses) -> None:
+    running = start_detached('statuses', statuses.run())
+    statuses.push(pod(1), STATUS, finished=False)
+    await statuses.sent({'u'})
+    await stop(running)
+
+
+async def written(*observed: dict[str, Any]) -> list[dict[str, Any]]:
+    """The patches that are sent when the watch shows these pods after STATUS was stored as revision 10."""
+    api = Api()
+    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
+    await report(statuses)
+    running = start_detached('statuses', statuses.run())
+    try:
+        for p in observed:
+            statuses.observe(None, p)
+            await statuses.sent({'u'})
+    finally:
+        await stop(running)
+    return api.patches[1:]
+
+
+@pytest.mark.parametrize(
+    ('found', 'again'),
+    [
+        (pod(10, **shown()), False),
+        (pod(10, **shown(conditions=[{'type': 'Ready', 'status': 'False', 'reason': 'NodeNotReady'}])), True),
+        (pod(11, **shown(phase='Pending')), True),
+        (pod(11, **shown(containerStatuses=[])), True),
+        (pod(11, **shown(containerStatuses=[{'name': 'c', 'ready': False}])), True),
+        (pod(9, **shown(phase='Pending')), False),
+        (pod(11, **shown(phase='Failed')), False),
+    ],
+    ids=['as it was told', 'unready', 'phase', 'no containers', 'container', 'older than what was told', 'ended'],
+)
+async def test_a_status_that_another_writer_has_changed_is_corrected(found, again):
+    assert await written(found) == ([STATUS] if again else [])
+
+
+async def test_an_empty_field_that_the_api_leaves_out_is_no_change():
+    statuses = Statuses(Api(), Env.real(seed=1))  # type: ignore[arg-type]
+    waiting = {'name': 'c', 'ready': False}
+    sent = {'containerStatuses': [{**waiting, 'containerID': '', 'volumeMounts': []}]}
+    statuses.resume(pod(1, containerStatuses=[waiting]), sent)
+    assert not statuses._pending
+
+
+async def test_a_condition_that_holds_no_more_is_taken_away_once_it_is_seen():
+    pending = {'type': 'PodResizePending', 'status': 'True'}
+    [patch] = await written(pod(10, **shown(conditions=[READY, pending])))
+    assert patch['conditions'] == [READY, {'$patch': 'delete', 'type': 'PodResizePending'}]
+
+
+async def test_a_watch_event_that_arrives_while_a_status_is_in_flight_is_not_lost():
+    api = Api()
+    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
+    await report(statuses)
+    statuses.push(pod(10), STATUS, finished=False)
+    statuses.observe(None, pod(12, **shown(phase='Pending')))
+    running = start_detached('statuses', statuses.run())
+    try:
+        await statuses.sent({'u'})
+        await asyncio.sleep(0)
+        await statuses.sent({'u'})
+    finally:
+        await stop(running)
+    assert len(api.patches) == 3
+
+
+async def test_a_finished_pod_is_deleted_although_its_last_status_is_refused():
+    api = SimpleNamespace(patch=AsyncMock(side_effect=ApiError({'code': 422})), delete=AsyncMock())
+    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())
+    running = start_detached('statuses', statuses.run())
+    statuses.push(pod(1), STATUS, finished=True)
+    await statuses.sent({'u'})
+    await stop(running)
+    api.delete.assert_awaited_once()

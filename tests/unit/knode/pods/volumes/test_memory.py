@@ -1,0 +1,108 @@
+"""Volumes that must not reach a disk."""
+
+from __future__ import annotations
+
+import shutil
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from kcore.tasks import start_detached, stop
+from knode.pods.memory_volumes import LINK, Memory, discard
+from knode.pods.volumes.manager import Volumes
+from tests.support.knode.pods.volumes.fixtures import content
+
+
+def secret_pod(make_pod):
+    projected = {'sources': [{'configMap': {'name': 'one'}}]}
+    return make_pod(volumes=[{'name': 'map', 'configMap': {'name': 'one'}}, {'name': 'v', 'projected': projected}])
+
+
+async def test_secret_volumes_never_reach_the_disk_and_are_removed_with_their_pod(volumes, make_pod, tmp_path):
+    pod = secret_pod(make_pod)
+    await volumes.set_up(pod)
+    memory = tmp_path / 'memory'
+    assert [p.name for p in (memory / 'u1').iterdir()] == ['v']
+    assert (memory.stat().st_mode | (memory / 'u1').stat().st_mode) & 0o077 == 0
+    assert volumes.path('v').is_symlink()
+    assert content(volumes.path('v')) == content(volumes.path('map'))
+    await volumes.remove()
+    assert not memory.exists()
+
+
+async def test_a_reboot_empties_the_memory_and_the_volumes_are_made_again(volumes, make_pod, tmp_path):
+    pod = secret_pod(make_pod)
+    await volumes.set_up(pod)
+    shutil.rmtree(tmp_path / 'memory')
+    await volumes.set_up(pod)
+    assert content(volumes.path('v')) == content(tmp_path / 'memory' / 'u1' / 'v') != {}
+
+
+async def test_a_volume_that_containers_already_use_on_disk_stays_on_disk(volumes, make_pod, tmp_path):
+    """An older agent, or one that was set to keep nothing in memory, has made the volume."""
+    volumes._host.memory, memory = Memory(), volumes._host.memory
+    pod = secret_pod(make_pod)
+    await volumes.set_up(pod)
+    volumes._host.memory = memory
+    volumes.objects.maps['one'] = {'k': '2'}
+    await volumes.refresh(pod)
+    assert not volumes.path('v').is_symlink()
+    assert content(volumes.path('v')) == content(volumes.path('map'))
+
+
+async def test_a_memory_directory_that_other_users_can_enter_is_not_used(volumes, make_pod, tmp_path):
+    (tmp_path / 'memory').mkdir(mode=0o755)
+    pod = secret_pod(make_pod)
+    await volumes.set_up(pod)
+    assert not list((tmp_path / 'memory').iterdir())
+    assert content(volumes.path('v')) == content(volumes.path('map'))
+
+
+def test_volumes_left_in_memory_are_found_by_the_next_agent_and_by_the_nodes_removal(tmp_path, monkeypatch):
+    monkeypatch.setattr('knode.pods.memory_volumes._file_system', lambda path: 'tmpfs')
+    (tmp_path / 'shm').mkdir()
+    (tmp_path / 'n1').mkdir()
+
+    def opened():
+        return Memory.open(str(tmp_path / 'shm'), tmp_path / 'n1')
+
+    for uid in ('gone', 'known'):
+        (opened().directory(uid) / 'v').mkdir()
+    before = (tmp_path / 'n1').stat().st_mtime_ns
+    again = opened()
+    assert (tmp_path / 'n1').stat().st_mtime_ns == before, 'nothing is written anew: the disk may be full'
+    again.sweep({'known'})
+    (root,) = (tmp_path / 'shm').iterdir()
+    assert [p.name for p in root.iterdir()] == ['known']
+    discard(tmp_path / 'n1')
+    assert not list((tmp_path / 'shm').iterdir())
+    assert not (tmp_path / 'n1' / LINK).is_symlink()
+    discard(tmp_path / 'n1')
+
+
+def test_a_directory_on_a_disk_is_not_used_for_volumes_in_memory(tmp_path, monkeypatch):
+    monkeypatch.setattr('knode.pods.memory_volumes._file_system', lambda path: 'ext4')
+    assert Memory.open(str(tmp_path), tmp_path).directory('u1') is None
+    assert Memory.open('', tmp_path).directory('u1') is None
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(('mounts', 'policy', 'restarted'), [(0, 'Always', 0), (2, 'Always', 1), (2, 'Never', 0)])
+async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_anew(
+    volumes, make_pod, make_record, make_state, eventually, *, mounts, policy, restarted
+):
+    """This happens on a node without mount namespaces, or to a pod that an older agent has started."""
+    pod = secret_pod(make_pod)
+    pod['spec']['restartPolicy'] = policy
+    state = make_state(pod, make_record(facts={'mounts': mounts}), annotate=AsyncMock(), stop=AsyncMock())
+    host, emit = volumes._host, Mock()
+    host.emit, host.sync_frequency_s = emit, 0.01
+    volumes = Volumes(host, state)
+    await volumes.set_up(pod)
+    shutil.rmtree(volumes.path('v').resolve().parent.parent)
+    refresher = start_detached('refresh', volumes.keep_fresh())
+    await eventually(lambda: emit.called)
+    await stop(refresher)
+    assert emit.call_args.args[1:3] == ('Warning', 'VolumesLost')
+    assert content(volumes.path('v')) == content(volumes.path('map'))
+    assert state.driver.stop.await_count == restarted

@@ -1,0 +1,118 @@
+"""Control groups: what is written for a limit, what is read, and the real thing where this machine lets us."""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+
+import pytest
+
+from knode.runtime import capabilities, cgroups
+from knode.runtime.cgroups import Cgroups, Hierarchies, delegated, files, mounted
+from knode.runtime.driver import Limits
+
+HALF = Limits(cpu_milli=500, cpu_request_milli=250, memory_bytes=1 << 26, pod_pids=20)
+
+
+def test_limits_are_written_to_the_files_of_cgroup_version_1():
+    assert files(HALF, unified=False) == {
+        'cpu': {'cpu.shares': '256', 'cpu.cfs_period_us': '100000', 'cpu.cfs_quota_us': '50000'},
+        'memory': {'memory.limit_in_bytes': '67108864'},
+        'pids': {'pids.max': 'max'},
+    }
+    assert files(Limits(), unified=False)['cpu']['cpu.cfs_quota_us'] == '-1'
+    assert files(Limits(), unified=False)['cpu']['cpu.shares'] == '2'
+
+
+def test_limits_are_written_to_the_files_of_cgroup_version_2():
+    assert files(HALF, unified=True) == {
+        'cpu': {'cpu.weight': '10', 'cpu.max': '50000 100000'},
+        'memory': {'memory.max': '67108864', 'memory.oom.group': '1'},
+        'pids': {'pids.max': 'max'},
+    }
+    assert files(Limits(), unified=True)['cpu']['cpu.max'] == 'max 100000'
+
+
+V1 = '32 31 0:29 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu,cpuacct\n33 31 0:30 / /m rw - cgroup cgroup rw,memory\n'
+V2 = '41 31 0:38 / /sys/fs/cgroup rw,relatime shared:4 - cgroup2 cgroup2 rw\n'
+
+
+def test_hierarchies_are_found_where_they_are_mounted():
+    one, two = mounted(V1 + V2, '/kubeling'), mounted(V2, 'kubeling/a')
+    assert not one.unified
+    assert one.roots['cpuacct'] == Path('/sys/fs/cgroup/cpu/kubeling')
+    assert one.roots['memory'] == Path('/m/kubeling')
+    assert two.unified
+    assert two.roots == dict.fromkeys(('cpu', 'memory', 'pids'), Path('/sys/fs/cgroup/kubeling/a'))
+
+
+@pytest.fixture
+def unified(env, tmp_path, monkeypatch) -> Cgroups:
+    """A fake cgroup v2 hierarchy on an ordinary file system, with the group of one container."""
+    monkeypatch.setattr(cgroups, '_write', lambda path, text: path.write_text(text))
+    (group := tmp_path / 'k/podu1/c1').mkdir(parents=True)
+    (group / 'cpu.max').touch()
+    return Cgroups(env, Hierarchies(True, dict.fromkeys(('cpu', 'memory', 'pids'), tmp_path / 'k')))
+
+
+def test_a_container_gets_a_cgroup_below_that_of_its_pod(unified, tmp_path):
+    assert unified.controllers == ('cpu', 'memory', 'pids')
+    assert unified.make('u1', 'c1', HALF) == [f'{tmp_path}/k/podu1/c1/cgroup.procs']
+    assert (tmp_path / 'k/podu1/pids.max').read_text() == '20'
+    assert (tmp_path / 'k/podu1/c1/cpu.max').read_text() == '50000 100000'
+    assert (tmp_path / 'k/podu1/cgroup.subtree_control').read_text() == '+cpu +memory +pids'
+    unified.limit([f'{tmp_path}/k/podu1/c1/cgroup.procs'], dataclasses.replace(HALF, cpu_milli=250))
+    assert (tmp_path / 'k/podu1/c1/cpu.max').read_text() == '25000 100000', 'the same group, resized'
+
+
+def test_cgroup_counters_and_oom_kills_are_read(unified, tmp_path):
+    entries = unified.make('u1', 'c1', HALF)
+    group = tmp_path / 'k/podu1/c1'
+    for name, text in {
+        'cpu.stat': 'usage_usec 7\nuser_usec 5\n', 'memory.current': '5000\n', 'pids.current': '3\n',
+        'memory.stat': 'anon 3000\ninactive_file 1000\n', 'memory.events': 'low 0\noom 1\noom_kill 0\n',
+    }.items():  # fmt: skip
+        (group / name).write_text(text)
+    found = unified.stats(entries)
+    assert (found.cpu_ns, found.rss_bytes, found.processes) == (7000, 4000, 3)
+    assert not unified.oom_killed(entries)
+    (group / 'memory.events').write_text('oom 1\noom_kill 2\n')
+    assert unified.oom_killed(entries)
+    assert unified.stats([f'{tmp_path}/k/podu1/other/cgroup.procs']) is None
+
+
+def test_a_cgroup_that_cannot_be_written_is_skipped(env, tmp_path):
+    (tmp_path / 'file').write_text('')
+    groups = Cgroups(env, Hierarchies(False, {'pids': tmp_path / 'file' / 'k'}))
+    assert groups.make('u1', 'c1', HALF) == []
+    assert not groups.controllers
+
+
+@pytest.mark.parametrize(
+    ('own', 'systemd', 'parent'),
+    [
+        ('app.slice/terminal.scope', True, None),
+        ('app.slice/kubeling-1.scope/kubeling-agent', True, 'app.slice/kubeling-1.scope'),
+        ('given/shell', False, 'given'),
+    ],
+)
+def test_groups_are_made_only_in_what_is_delegated(tmp_path, own, systemd, parent):
+    (group := tmp_path / own).mkdir(parents=True)
+    for each in (group, group.parent):
+        (each / 'cgroup.type').touch()
+        (each / 'cgroup.procs').write_text('7\n' if each == group else '')
+    found = delegated(Hierarchies(True, {'memory': tmp_path}), f'0::/{own}\n', 'k', systemd=systemd)
+    assert found.roots == ({'memory': tmp_path / parent / 'k'} if parent else {})
+
+
+@pytest.mark.parametrize(
+    ('controllers', 'text'),
+    [
+        ('cpu cpuacct memory pids', 'memory, cpu, pids: enforced by control groups'),
+        ('memory pids', 'memory, pids: enforced by control groups; cpu: not enforced'),
+        ('cpu pids', 'memory: watched by the agent; cpu, pids: enforced by control groups'),
+        ('', 'memory: watched by the agent; cpu, pids: not enforced'),
+    ],
+)
+def test_the_capability_table_reports_each_controller(controllers, text):
+    assert capabilities.limits(controllers.split()) == text

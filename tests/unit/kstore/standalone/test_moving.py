@@ -1,0 +1,91 @@
+"""Snapshots in etcd's format: from us to us, to etcd and back, and damaged ones."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import random
+from pathlib import Path
+
+import pytest
+
+from kcore.env import Env
+from kstore.engine.layers import Engine
+from kstore.engine.memory import MemoryBackend
+from kstore.errors import Corrupt
+from kstore.etcdfile import bolt, rows
+from kstore.model import NO_END, KeyValue, RangeQuery
+from kstore.ops import backup
+from kstore.state.auth import Accounts, Permission, User
+from kstore.state.fsm import StoreFsm
+from kstore.state.transfer import Contents, Version, build
+
+
+def database(contents: Contents) -> bytes:
+    writer = bolt.Writer()
+    body = b''.join(writer.body(rows.buckets(contents)))
+    return writer.head() + body
+
+
+def sample(count: int) -> Contents:
+    versions = [Version(0, KeyValue(b'k%d' % (n % 9), bytes(n * 7), 2, n, n % 5, n % 2)) for n in range(2, count)]
+    accounts = Accounts(True, 3, {'u': User(b'hash', ('r',))}, {'r': (Permission(0, b'a', b'b'),)})
+    return Contents(count, 4, versions, [(1, 60, 60), (-5, 9, 9)], accounts)
+
+
+def test_accounts_are_read_as_they_were_written():
+    written = sample(5)
+    assert rows.contents(bolt.Reader(io.BytesIO(database(written)))).auth == written.auth
+
+
+@pytest.mark.parametrize('count', [0, 1, 2, 3, 4, 5, 9, 10, 11, 63, 200])
+def test_a_tree_of_any_height_is_read_as_it_was_written(count: int):
+    written = [(b'%01500d' % n, bytes(n * 40)) for n in range(count)]
+    writer = bolt.Writer()
+    pages = list(writer.body({b'b': written}))
+    assert all(int.from_bytes(page[10:12], 'little') >= 2 for page in pages if page[8] == 1)
+    assert list(bolt.Reader(io.BytesIO(b''.join([writer.head(), *pages]))).rows(b'b')) == written
+
+
+async def test_a_file_with_any_damage_is_refused_or_gives_a_store_that_loads():
+    rng, whole, refused = random.Random(30), database(sample(60)), 0
+    used = [at for at, byte in enumerate(whole) if byte]
+    for _ in range(300):
+        data = bytearray(whole)
+        for at in rng.sample(used, rng.randint(1, 3)):
+            data[at + rng.choice((0, 0, 1, 3))] = rng.choice((0, 1, 2, 0x7F, 0xFF, rng.randrange(256)))
+        engine = Engine(MemoryBackend())
+        try:
+            reader = bolt.Reader(io.BytesIO(data[: rng.choice((None,) * 9 + (rng.randrange(len(data)),))]))
+            await build(engine, rows.contents(reader), 1)
+        except Corrupt:
+            refused += 1
+        else:
+            store = StoreFsm(engine).store
+            store.sweep()
+            store.range(RangeQuery(b'\0', NO_END))
+    assert 100 < refused < 300
+
+
+def test_a_tree_that_contains_itself_is_refused():
+    data = bytearray(database(sample(60)))
+    branch = next(at for at in range(0, len(data), bolt.PAGE_BYTES) if data[at + 8] == 1)
+    data[branch + 24 : branch + 32] = data[branch : branch + 8]
+    with pytest.raises(Corrupt, match='has a loop'):
+        rows.contents(bolt.Reader(io.BytesIO(data)))
+
+
+async def test_a_restore_that_fails_can_be_repeated(env: Env, tmp_path: Path):
+    file, directory, whole = tmp_path / 'file', tmp_path / 'new', database(sample(60))
+    late_damage = whole.replace(b'\n\x02k5\x10\x02\x18\x3b', b'\n\x02k5\x10\x02\x18\x3a')
+    cases = [
+        (whole, 'needs --skip-hash-check'),
+        (whole + bytes(32), 'checksum does not match'),
+        (late_damage + hashlib.sha256(late_damage).digest(), 'revision 59 is malformed'),
+    ]
+    for data, said in cases:
+        file.write_bytes(data)
+        with pytest.raises(Corrupt, match=said):
+            await backup.restore(file, directory, (1,), env)
+    file.write_bytes(whole)
+    assert (await backup.restore(file, directory, (1,), env, check_hash=False, bump=100)).revision == 159

@@ -1,0 +1,50 @@
+"""No other process touches the data of a running member."""
+
+from __future__ import annotations
+
+import os
+import random
+from pathlib import Path
+
+import pytest
+
+from kcore.sim import SimDisk
+from kstore.datadir import check_owner, claim, hold
+from kstore.engine.disk import LmdbBackend
+from kstore.engine.layers import Engine, Table
+from kstore.errors import Corrupt, Refused
+
+
+def test_a_data_directory_is_locked_by_one_process_at_a_time(tmp_path: Path):
+    with hold(tmp_path), pytest.raises(Refused, match=f'process {os.getpid()}'), hold(tmp_path):
+        pass
+    with hold(tmp_path):
+        pass
+
+
+def test_the_owner_of_a_data_directory_can_claim_it_on_a_full_disk(tmp_path: Path):
+    disk = SimDisk(random.Random(1))
+    disk.capacity = 0
+    claim(tmp_path, disk, 3)
+    disk.capacity = None
+    claim(tmp_path, disk, 3)
+    disk.capacity = disk.used
+    claim(tmp_path, disk, 3)
+    with pytest.raises(Refused, match='member 3'):
+        check_owner(tmp_path, disk, 4)
+
+
+async def test_tables_that_were_cut_short_are_refused_instead_of_ending_the_process(tmp_path: Path):
+    engine = Engine(LmdbBackend(tmp_path))
+    for n in range(20_000):
+        engine.put(Table.META, b'%d' % n, b'x' * 100)
+    await engine.flush(7)
+    engine.close()
+    file = tmp_path / 'data.mdb'
+    whole = file.read_bytes()
+    for share in (0.3, 0.6, 0.9):
+        file.write_bytes(whole[: int(len(whole) * share)])
+        with pytest.raises(Corrupt, match='cannot be opened'):
+            LmdbBackend(tmp_path)
+    file.write_bytes(whole)
+    LmdbBackend(tmp_path).close()

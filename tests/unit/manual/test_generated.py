@@ -1,0 +1,33 @@
+"""The generated reference describes every flag, command, option and gate."""
+
+from __future__ import annotations
+
+import click
+
+from kcore.features.table import GATES
+from kctl.local.components import ENTRIES
+from kctl.main import cli
+from kctl.manual import commands
+from tests.support.manual.pages import DOCS, text_of
+
+
+def test_every_flag_has_a_description() -> None:
+    fields = [field for entry in ENTRIES.values() for field in entry.load()[1].model_fields.items()]
+    assert [name for name, field in fields if not field.description] == []
+
+
+def test_every_option_of_a_command_has_a_description() -> None:
+    every = commands.commands(click.Context(cli, info_name='kctl'))
+    assert [(c.command_path, o.name) for c in every for o in commands.options(c).values() if not o.help] == []
+
+
+def test_the_page_of_commands_has_a_section_for_each() -> None:
+    page = text_of(DOCS / 'kctl.md')
+    every = commands.commands(click.Context(cli, info_name='kctl'))
+    assert [ctx.command_path for ctx in every if f'# {ctx.command_path}\n' not in page] == []
+    assert page.count('| `--as TEXT` |') == 1
+
+
+def test_the_page_of_gates_names_each() -> None:
+    page = text_of(DOCS / 'gates.md')
+    assert [name for name in GATES if name not in page] == []

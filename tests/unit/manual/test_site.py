@@ -1,0 +1,35 @@
+"""The sources of the site, and the workflow that builds it. `./scripts/site` itself is a step of `.ci/run`."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import yaml
+
+from scripts.website import sources
+from scripts.website.__main__ import remote_files
+from tests.support.paths import ROOT
+
+
+def test_the_sources_have_the_reference_the_pictures_and_a_sidebar_in_the_order_of_the_index(tmp_path: Path) -> None:
+    sources.write(tmp_path)
+    assert '| `--pods` |' in (tmp_path / 'docs/flags.md').read_text()
+    assert (tmp_path / 'docs/pictures/topology.webp').is_file()
+    home = (tmp_path / 'index.md').read_text()
+    assert ':caption: Start\n\nInstallation <docs/install.md>\n' in home
+    assert '](docs/index.md)' in home
+
+
+def test_a_file_from_another_host_is_found_and_a_link_to_one_is_not(tmp_path: Path) -> None:
+    page = '<a href="https://a.test"><script src="//b.test/x.js"><link rel="x" href="https://c.test"><img src="d.svg">'
+    (tmp_path / 'index.html').write_text(page)
+    (tmp_path / 'theme.css').write_text('@import "https://e.test"; a { background: url(http://f.test/g) }')
+    found = [line.partition(' loads ')[2] for line in remote_files(tmp_path)]
+    assert found == ['//b.test/x.js', 'https://c.test', 'https://e.test', 'http://f.test/g']
+
+
+def test_the_workflow_runs_the_scripts_of_continuous_integration() -> None:
+    jobs = yaml.safe_load((ROOT / '.github/workflows/ci.yaml').read_text())['jobs']
+    in_workflow = [*jobs['quick']['strategy']['matrix']['script'], jobs['rest']['steps'][-1]['run']]
+    assert in_workflow == re.findall(r'^\.\S*/.*', (ROOT / '.ci/run').read_text(), re.MULTILINE)

@@ -1,0 +1,59 @@
+"""The fault-injection script of the README, in short form."""
+
+from __future__ import annotations
+
+import random
+from types import SimpleNamespace
+
+import pytest
+
+from scripts.chaos_runs import bits, kubernetes
+from scripts.chaos_runs.churn import Change, Watch
+from scripts.chaos_runs.member import Controls
+
+CREATED, UPDATED, DELETED = TRUTH = [Change(2, 'a'), Change(3, 'b'), Change(4, 'a', deleted=True)]
+
+
+@pytest.mark.parametrize(
+    ('told', 'wrong'),
+    [
+        ({}, []),
+        ({'written': {Change(5, 'b')}}, ['lost']),
+        ({'deleted': {'b'}}, ['lost']),
+        ({'state': {'b': 2}}, ['served wrong']),
+        ({'watches': [Watch(1, 4, [CREATED, DELETED])]}, ['watch missed']),
+        ({'watches': [Watch(2, 4, TRUTH)]}, ['watch invented']),
+        ({'watches': [Watch(1, 4, [*TRUTH, DELETED])]}, ['watch out of order']),
+    ],
+)
+def test_what_the_api_server_said_is_judged_by_what_the_store_did(told, wrong):
+    sound = {'written': {CREATED, UPDATED}, 'deleted': {'a'}, 'watches': [Watch(1, 4, TRUTH)], 'state': {'b': 3}}
+    churn = SimpleNamespace(**sound | told, stale_reads=0)
+    assert [name for name, figure in kubernetes.judge(churn, TRUTH, [churn.state]).items() if figure] == wrong
+
+
+def test_an_error_of_the_store_is_accepted_only_if_etcd_gives_it_too():
+    log = (
+        'E1 rpc error: code = Unavailable desc = etcdserver: no leader\nI2 up\nE3 rpc error: code = Internal desc = bug'
+    )
+    assert kubernetes.store_errors(log) == ({'etcdserver: no leader': 1}, ['rpc error: code = Internal desc = bug'])
+
+
+def test_a_power_cut_takes_only_what_was_not_synced(tmp_path):
+    controls, file = Controls(tmp_path / 'controls'), tmp_path / 'log'
+    synced, unsynced, tails = b's' * 700, b'u' * 3000, set()
+    for seed in range(20):
+        file.write_bytes(synced + unsynced)
+        controls.note_of(file).write_text(f'{len(synced)} {file}')
+        assert controls.lose_unsynced(random.Random(seed)) == len(unsynced)
+        assert file.read_bytes().startswith(synced)
+        tails.add(file.read_bytes().removeprefix(synced))
+    assert b'' in tails
+    assert any(b'\0u' in tail for tail in tails), 'a later sector may arrive without an earlier one'
+
+
+def test_chaos_flips_exactly_one_bit_of_the_chosen_value(tmp_path):
+    file, sound = tmp_path / 'tables', bytes(5000) + b'value' + bytes(5000)
+    file.write_bytes(sound)
+    assert bits.flip(file, random.Random(1), b'value') in range(5000, 5005)
+    assert (int.from_bytes(file.read_bytes()) ^ int.from_bytes(sound)).bit_count() == 1
