@@ -66,8 +66,8 @@ class LeaseKeeper:
         self._proved_until = self._revocable_from = 0.0
         self._started = asyncio.Event()
         """Set when the clock of a lease starts."""
-        fsm.on_granted = self._granted
-        fsm.on_revoked = lambda lease_id, _: self._leases.forget(lease_id)
+        fsm.lease_commands.on_granted = self._granted
+        fsm.lease_commands.on_revoked = lambda lease_id, _: self._leases.forget(lease_id)
 
     def leadership(self, leader: int, term: int, member: int) -> None:
         """Start or stop the lease clocks after a change of leader."""

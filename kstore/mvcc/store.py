@@ -63,6 +63,16 @@ def version_of(log_key: bytes, record: bytes) -> tuple[int, KeyValue]:
     return LOG_KEY.unpack(log_key)[1], KeyValue(*unpack(record[HEAD:]))
 
 
+def _counter(tables: Tables, name: bytes, default: int) -> int:
+    raw = tables.get(Table.META, name)
+    return default if raw is None else int(_U64.unpack(raw)[0])
+
+
+def _is_one(query: RangeQuery) -> bool:
+    """Whether the query is a plain read of one key's newest version."""
+    return query.end is None and query.revision <= 0 and not select.is_special(query)
+
+
 class Store:
     """The versions of all keys. Writes belong to a transaction, see `kstore.mvcc.txn`."""
 
@@ -75,9 +85,9 @@ class Store:
 
     def load(self) -> None:
         """Read the counters and leases again, after a start or a restored snapshot."""
-        self.revision = self._counter(b'revision', 1)
+        self.revision = _counter(self.engine, b'revision', 1)
         """The revision of the newest write; an empty store is at 1."""
-        self.compacted = self._counter(b'compacted', 0)
+        self.compacted = _counter(self.engine, b'compacted', 0)
         """Reads below this revision fail."""
         self.remaining: dict[tuple[bytes, bytes | None, int], int] = {}
         """The number of remaining keys of paged lists, by the next page's key, end and revision."""
@@ -85,7 +95,7 @@ class Store:
         """No version is swept that a read at this revision or a later one needs."""
         self._swept_sub = 0
         """Where the sweep goes on within the revision `_swept`."""
-        self._swept = self._counter(b'swept', 0)
+        self._swept = _counter(self.engine, b'swept', 0)
         self._swept_for = self._swept
         self.leases = LeaseBook()
         for raw, ttl in self.engine.scan(Table.LEASES):
@@ -109,10 +119,6 @@ class Store:
         """Put the counters into the engine; before a flush and before a view."""
         for name, value in ((b'revision', self.revision), (b'compacted', self.compacted), (b'swept', self._swept)):
             self.engine.put(Table.META, name, _U64.pack(value))
-
-    def _counter(self, name: bytes, default: int) -> int:
-        raw = self.engine.get(Table.META, name)
-        return default if raw is None else int(_U64.unpack(raw)[0])
 
     # -- reads ---------------------------------------------------------------------------------------------------
 
@@ -165,7 +171,7 @@ class Store:
 
         written: from within a transaction that has already written something, at the revision after the present one.
         """
-        if self._is_one(query):
+        if _is_one(query):
             return self._one(query)
         self.check_revision(query.revision)
         select.check_sort(query)
@@ -176,11 +182,6 @@ class Store:
     def range(self, query: RangeQuery) -> RangeResult:
         """`reading` without a pause."""
         return at_once(self.reading(query))
-
-    @staticmethod
-    def _is_one(query: RangeQuery) -> bool:
-        """Whether the query is a plain read of one key's newest version."""
-        return query.end is None and query.revision <= 0 and not select.is_special(query)
 
     def _one(self, query: RangeQuery) -> RangeResult:
         self.check_whole()

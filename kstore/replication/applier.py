@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 
 from kstore.raft.messages import Entry
 from kstore.replication.ports import Done, Fsm
@@ -13,15 +14,17 @@ from kstore.replication.trace import Phase, Trace, Tracer
 class Applier:
     """Committed entries that are not applied yet, and the proposers that wait for entries, both in log order."""
 
-    def __init__(self, fsm: Fsm, tracer: Tracer | None) -> None:
+    def __init__(self, fsm: Fsm, tracer: Tracer | None, *, pause_s: float, on_resume: Callable[[], None]) -> None:
         self._fsm = fsm
         self._tracer = tracer
+        self._pause_s = pause_s
+        self._on_resume = on_resume
         self.committed: list[Entry] = []
         self.waiters: deque[tuple[int, Done, Trace | None]] = deque()
         self.term = 0
         """The term in which the waiters proposed. A later leader may replace their entries."""
         self.is_paused = False
-        """Whether the state machine has stopped early. Nothing is applied until the node clears this."""
+        """Whether the state machine has stopped early. Nothing is applied until the pause has passed."""
         self._progressed = asyncio.Event()
 
     def expect(self, index: int, done: Done, trace: Trace | None = None) -> None:
@@ -42,6 +45,8 @@ class Applier:
         last = first + len(results) - 1
         self.committed = entries[len(results) :]
         self.is_paused = bool(self.committed)
+        if self.is_paused:
+            asyncio.get_running_loop().call_later(self._pause_s, self._resume)
         self._progressed.set()
         waiters = self.waiters
         while waiters and waiters[0][0] <= last:
@@ -50,6 +55,10 @@ class Applier:
                 self._tracer.end(trace)
             done(results[index - first])
         self._fsm.publish()
+
+    def _resume(self) -> None:
+        self.is_paused = False
+        self._on_resume()
 
     async def drained(self) -> None:
         """Wait until the node has applied all committed entries."""

@@ -53,7 +53,7 @@ class Node:
         self._fsm = fsm
         self._tracer = tracer
         self._snapshots = SnapshotFiles(config.data_dir / 'snap', env.disk)
-        self._applier = Applier(fsm, tracer)
+        self._applier = Applier(fsm, tracer, pause_s=config.apply_pause_s, on_resume=self._iterate)
         self._traffic = Traffic(transport, self._snapshots, fsm, self._applier, self._schedule)
         self.writer = LogWriter(config, env, self._applier, self._traffic, self._schedule)
         self._reads = Reads(self._raft_config, env.rng)
@@ -66,7 +66,6 @@ class Node:
         self._timers: Timers | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._next_iteration: asyncio.Handle | None = None
-        self._resumption: asyncio.Handle | None = None
         self._failure: asyncio.Future[None] | None = None
         self._inbox: list[Message] = []
         self._proposals: list[tuple[bytes, Done, Trace | None]] = []
@@ -150,18 +149,11 @@ class Node:
             if index := cut_point(core.log, self.config, self._fsm):
                 self.writer.cut(core, index)
             timers.arm()
-            if self._applier.is_paused and self._resumption is None:
-                self._resumption = asyncio.get_running_loop().call_later(self.config.apply_pause_s, self._resume)
         except Exception as e:
             self.writer.unsynced.clear()  # a write that may have failed must never be confirmed
             died = tasks.Died(f'raft: {e}')
             died.__cause__ = e
             self._failure.set_exception(died)
-
-    def _resume(self) -> None:
-        self._resumption = None
-        self._applier.is_paused = False
-        self._iterate()
 
     def _feed(self, core: RaftCore) -> None:
         """Give the core the queued messages, proposals and reads."""

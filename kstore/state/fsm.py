@@ -18,15 +18,15 @@ from typing import Any
 from kstore import wire
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
-from kstore.errors import BadRequest, Corrupt, LeaseExists, LeaseNotFound, Outdated, Refused, StoreError, TooLarge
+from kstore.errors import BadRequest, Corrupt, Outdated, Refused, StoreError, TooLarge
 from kstore.mvcc import operations, txn
-from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
 from kstore.mvcc.steps import Job, Steps, at_once
 from kstore.mvcc.store import Change, Store
 from kstore.raft.messages import Entry, SnapshotMeta
 from kstore.state import auth
+from kstore.state.leases import LeaseCommands
 from kstore.state.session import Sessions
-from kstore.state.writes import LongWrites, empty_leases
+from kstore.state.writes import LongWrites
 from kstore.wire import LEVEL, pack
 
 ALARMS_MAX = 256
@@ -51,6 +51,8 @@ class StoreFsm:
         self.store = Store(engine)
         self.sessions = Sessions(engine)
         self.auth = auth.Auth(self.store)
+        self.writes = LongWrites(engine, self.store)
+        self.lease_commands = LeaseCommands(self.store, self.writes, level=lambda: self.level)
         self._load()
         self._applied = engine.durable_index
         self.on_changes: Callable[[Sequence[Change], int], None] = lambda changes, revision: None
@@ -61,9 +63,6 @@ class StoreFsm:
         """Called when the recent writes in memory ask for a flush."""
         self.on_restore: Callable[[], None] = lambda: None
         """Called when the whole state was replaced: watches start over from history."""
-        self.on_granted: Callable[[int], None] = lambda lease_id: None
-        self.on_revoked: Callable[[int, int], None] = lambda lease_id, revision: None
-        """Called with a lease that has ended, and the revision from which its keys are gone."""
         self.on_member: Callable[[], None] = lambda: None
         """Called when `members` changed."""
         self._handlers: dict[int, Callable[..., bytes | Steps[bytes]]] = {
@@ -71,10 +70,10 @@ class StoreFsm:
             Action.PUT: self._put,
             Action.DELETE: self._delete,
             Action.COMPACT: self._compact,
-            Action.GRANT: self._grant,
-            Action.REVOKE: self._revoke,
-            Action.EXPIRE: self._expire,
-            Action.CHECKPOINT: self._checkpoint,
+            Action.GRANT: self.lease_commands.grant,
+            Action.REVOKE: self.lease_commands.revoke,
+            Action.EXPIRE: self.lease_commands.expire,
+            Action.CHECKPOINT: self.lease_commands.checkpoint,
             Action.NOTHING: self._nothing,
             Action.MEMBER: self._member,
             Action.UPGRADE: self._upgrade,
@@ -82,7 +81,6 @@ class StoreFsm:
             Action.ALARM: self._alarm,
             Action.DESCRIBE: self._describe,
         }
-        self.writes = LongWrites(engine, self.store)
         self._paused: Job[bytes] | None = None
         """The long write of the entry after `applied_index`."""
         self.turn_rows: int | None = None
@@ -225,50 +223,6 @@ class StoreFsm:
 
     def _compact(self, revision: Any) -> bytes:
         self.store.compact(operations.check_int(revision, 'revision'))
-        return pack([self.store.revision])
-
-    def _grant(self, lease_id: Any, ttl_s: Any) -> bytes:
-        operations.check_lease(lease_id, level=self.level)
-        if operations.check_int(ttl_s, 'ttl') > TTL_S_MAX:
-            raise TooLarge('too large lease TTL')
-        if not lease_id:
-            raise BadRequest('lease is not provided')
-        if lease_id in self.store.leases:
-            raise LeaseExists('lease already exists')
-        if len(self.store.leases) >= LEASES_MAX:
-            raise TooLarge(f'more than {LEASES_MAX} leases')
-        ttl_s = max(ttl_s, TTL_S_MIN)
-        self.store.save_lease(self.store.leases.grant(lease_id, ttl_s))
-        self.on_granted(lease_id)
-        return pack([lease_id, ttl_s])
-
-    def _revoke(self, lease_id: Any) -> Steps[bytes]:
-        if operations.check_lease(lease_id) not in self.store.leases:
-            raise LeaseNotFound('requested lease not found')
-        return self._end_leases([lease_id])
-
-    def _expire(self, lease_ids: Any) -> Steps[bytes]:
-        if not isinstance(lease_ids, list):
-            raise BadRequest('leases must be a list')
-        return self._end_leases([lease for lease in lease_ids if type(lease) is int and lease in self.store.leases])
-
-    def _end_leases(self, lease_ids: Sequence[int]) -> Steps[bytes]:
-        revisions = yield from self.writes.run(partial(empty_leases, lease_ids))
-        for lease_id, revision in revisions.items():
-            self.store.drop_lease(lease_id)
-            self.on_revoked(lease_id, revision)
-        return pack([self.store.revision])
-
-    def _checkpoint(self, pairs: Any) -> bytes:
-        if not isinstance(pairs, list) or not all(isinstance(p, list) and len(p) == 2 for p in pairs):
-            raise BadRequest('checkpoints must be pairs')
-        for lease_id, remaining_s in pairs:
-            operations.check_lease(lease_id, level=self.level)
-            operations.check_int(remaining_s, 'remaining')
-            lease = self.store.leases.get(lease_id)
-            if lease is not None:
-                lease.remaining_s = min(max(remaining_s, 1), lease.ttl_s)
-                self.store.save_lease(lease)
         return pack([self.store.revision])
 
     def _nothing(self) -> bytes:

@@ -12,7 +12,6 @@ import structlog
 
 from kstore.engine.draft import Draft
 from kstore.engine.layers import Engine
-from kstore.mvcc import txn
 from kstore.mvcc.steps import PAUSE, Steps, T
 from kstore.mvcc.store import Change, Store
 
@@ -49,12 +48,3 @@ class LongWrites:
         self._store.revision = draft.revision
         self.changes = self.changes + changes if self.changes else changes
         return result
-
-
-def empty_leases(lease_ids: Sequence[int], store: Store, changes: list[Change]) -> Steps[dict[int, int]]:
-    """Delete the keys of each lease in a revision of its own. Returns the store's revision after each lease."""
-    revisions = {}
-    for lease_id in lease_ids:
-        yield from txn.delete_leased(store, lease_id, changes)
-        revisions[lease_id] = store.revision
-    return revisions

@@ -51,7 +51,7 @@ class Ledger:
 
     def attach(self, member: int, fsm: StoreFsm) -> None:
         """Record what a state machine applies, from now until its member dies."""
-        apply, changed, revoked = fsm.apply, fsm.on_changes, fsm.on_revoked
+        apply, changed, revoked = fsm.apply, fsm.on_changes, fsm.lease_commands.on_revoked
 
         def applied(entries: Sequence[Entry]) -> list[bytes | None]:
             results = apply(entries)
@@ -74,7 +74,7 @@ class Ledger:
             self.ended.setdefault(lease, Ended(revision, self.now(), self.clock()))
             revoked(lease, revision)
 
-        fsm.apply, fsm.on_changes, fsm.on_revoked = applied, on_changes, on_revoked  # type: ignore[method-assign]
+        fsm.apply, fsm.on_changes, fsm.lease_commands.on_revoked = applied, on_changes, on_revoked  # type: ignore[method-assign]
 
     def _checkpoints(self, entry: Entry) -> None:
         if entry.kind or not entry.data:
