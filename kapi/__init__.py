@@ -12,8 +12,8 @@ These deliberate differences from Kubernetes are too small for docs/divergences.
   names from headers are stored as text.
 - The watch event of a write follows its answer on HTTP/1.1. On HTTP/2 the answer waits up to 10 ms for it. Upstream
   sends the event first in most cases. Reason: a Go controller with a stale cache would meet more conflicts.
-- A patch that is not valid JSON or YAML gets the 400 of 1.33 in every release, after its object was found. 1.37
-  checks first, and says `invalid JSON patch`. Reason: an early check would parse every patch twice.
+- An apply to a subresource of a missing object gets 404 in every release, also if its body is not YAML. 1.37 checks
+  the body first. Reason: one order serves all releases.
 - When a CRD changes, watches of its kind end after 1 s. Reason: the schema of their objects has changed.
 - Grouped resources are stored under `/registry/<group>/<resource>/…`, and one watch of the store feeds all caches.
   Reason: two groups may have a resource of one name, and one stream is cheaper.

@@ -28,7 +28,7 @@ class Part:
     """A regular expression that finds the paths of the part's test files."""
     mutants: int = 42
     with_needs: bool = True
-    """Whether the tests run too that need minutes, root or outside programs."""
+    """Whether the tests run too that need root or outside programs."""
 
 
 PARTS = {
