@@ -53,7 +53,8 @@ def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
     if not layout.shared_api_port:
         return {}
     flags = {'permit-port-sharing': ''}
-    if n > 1 and (audit_log := os.environ.get('KAPI_AUDIT_LOG_PATH')):
+    audit_log = os.environ.get('KAPI_AUDIT_LOG_PATH')
+    if n > 1 and audit_log and audit_log != '-':
         flags['audit-log-path'] = f'{audit_log}-{n}'
     return flags
 

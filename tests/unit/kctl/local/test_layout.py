@@ -101,6 +101,12 @@ def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> 
     assert '--audit-log-path audit-2' in second
 
 
+def test_api_processes_keep_standard_output_as_their_audit_log(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', '-')
+    _, second = (c.command for c in Plan(start(tmp_path, api_processes=2), ENV).components() if c.role == 'api')
+    assert '--audit-log-path' not in second
+
+
 def test_omitted_controllers_and_scheduler_stay_omitted_until_the_option_changes(tmp_path: Path) -> None:
     def runs(**flags: str) -> tuple[bool, bool]:
         layout = start(tmp_path, **flags)
