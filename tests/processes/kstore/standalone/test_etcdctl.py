@@ -112,7 +112,7 @@ DIVERGENCE = (
     1,
     'Failed to defragment etcd member[{a_client}] (etcdserver: permission denied)\n',
 )
-"""etcd's Maintenance service refuses with the status Unknown: see docs/divergences.md."""
+"""etcd's Maintenance service refuses with the status Unknown: see kstore/__init__.py."""
 BY_HAND = {'check datascale', 'check perf'}
 WITHOUT_SERVER = ('completion', 'help', 'migrate', 'version')
 MASKS = {
