@@ -41,7 +41,7 @@ ELSEWHERE = {
         'tests/servers/kingress/test_guards.py::test_a_namespace_without_a_rule_for_a_host_does_not_replace_its_certificate'
     ),
     'a workload that the federation propagates': (
-        'tests/servers/federation/test_hub.py::test_a_namespace_reaches_a_member_with_its_labels_before_its_workloads'
+        'tests/processes/federation/test_hub.py::test_a_namespace_reaches_a_member_with_its_labels_before_its_workloads'
     ),
 }
 """Rows that do not depend on the level or on the cluster's user, and the tests that try them."""
