@@ -26,7 +26,7 @@ def limited(**fields: Any) -> dict[str, Any]:
     (queued(queues=4, handSize=5), f'{AT}.handSize', 'should not be greater than queues (4)'),
     (queued(queues=512, handSize=8), f'{AT}.handSize',
      'required entropy bits of deckSize 512 and handSize 8 should not be greater than 60'),
-    (limited(limitResponse={'type': 'Queue'}), AT, 'must not be empty'),
+    (limited(limitResponse={'type': 'Queue'}), AT, 'Required value'),
     (limited(limitResponse={'type': 'Reject', 'queuing': {}}), AT, 'must be nil'),
     (limited(nominalConcurrencyShares=-1), 'spec.limited.nominalConcurrencyShares', 'a non-negative integer'),
     (limited(lendablePercent=101), 'spec.limited.lendablePercent', 'must be between 0 and 100, inclusive'),
@@ -34,7 +34,7 @@ def limited(**fields: Any) -> dict[str, Any]:
     ({'type': 'Exempt', 'limited': {'limitResponse': {'type': 'Reject'}}}, 'spec.limited', 'must be nil'),
     ({**limited(), 'exempt': {}}, 'spec.exempt', 'must be nil'),
     ({'type': 'Exempt', 'exempt': {'lendablePercent': -1}}, 'spec.exempt.lendablePercent', 'must be between'),
-    ({'type': 'Limited'}, 'spec.limited', 'must not be empty'),
+    ({'type': 'Limited'}, 'spec.limited', 'Required value'),
 ])  # fmt: skip
 async def test_an_invalid_priority_level_is_refused_with_the_field(
     api: Any, spec: dict[str, Any], field: str, said: str
@@ -43,6 +43,14 @@ async def test_an_invalid_priority_level_is_refused_with_the_field(
     assert refused.status == 422
     causes = {cause['field']: cause['message'] for cause in refused.json['details']['causes']}
     assert said in causes[field]
+
+
+@pytest.mark.parametrize('spec', [limited(limitResponse={'type': 'Queue'}), {'type': 'Limited'}])
+async def test_before_1_37_a_missing_part_of_a_level_gets_a_reason(serve: Any, spec: dict[str, Any]) -> None:
+    async with serve(kubernetes_version='1.36') as world:
+        api = await world.user('admin', 'system:masters')
+        refused = await api.post(LEVELS, {'metadata': {'name': 'bad'}, 'spec': spec})
+    assert 'Required value: must not be empty' in refused.json['message']
 
 
 async def test_a_level_with_millions_of_queues_serves_at_once(world: Any, api: Any) -> None:

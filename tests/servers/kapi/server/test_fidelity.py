@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from kapi.catchup.relay import Relay
 from kapi.faults.engine import Faults
 from kapi.kinds import KINDS
 from kapi.registry.options import ListOptions
@@ -212,6 +213,7 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
         cache=SimpleNamespace(revision=9, closing=False),
         fairness=fairness,
         faults=Faults(env.rng),
+        relay=Relay(None, env, 'api'),
         gates=DEFAULT,
     )
     transport = SimpleNamespace(abort=lambda: None, is_closing=lambda: False)
@@ -221,6 +223,7 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
         form=Form(),
         seat=None,
         request=None,
+        headers={},
     )
     watcher, sink = Watcher(None), _SlowSink()
     options = ListOptions(watch=True, bookmarks=True, timeout_s=1)
