@@ -205,6 +205,7 @@ def test_a_deleted_workload_leaves_no_memory_behind_and_a_pods_selector_little(b
         bench.core.workload_changed('ReplicaSet', rs, None)
 
     def bytes_kept_by(work) -> float:
+        work('first')  # The first call also fills caches, such as those of the coverage's tracer.
         tracemalloc.start()
         try:
             for n in range(200):
