@@ -205,11 +205,14 @@ def test_a_deleted_workload_leaves_no_memory_behind_and_a_pods_selector_little(b
         bench.core.workload_changed('ReplicaSet', rs, None)
 
     def bytes_kept_by(work) -> float:
-        work('first')  # The first call also fills caches, such as those of the coverage's tracer.
+        """A leak shows in both batches. What a shared table or another thread allocates once shows in one."""
+        return min(bytes_kept_in(batch, work) for batch in ('first', 'second'))
+
+    def bytes_kept_in(batch: str, work) -> float:
         tracemalloc.start()
         try:
             for n in range(200):
-                work(f'passing-{n}')
+                work(f'{batch}-{n}')
             return tracemalloc.get_traced_memory()[0] / 200
         finally:
             tracemalloc.stop()
