@@ -33,7 +33,9 @@ API_OPTIONS = {'store': ':exclude-members: Env'}  # the page of `client` describ
 
 
 def pages() -> list[Path]:
-    return sorted(page for pattern in PAGES for page in ROOT.glob(pattern))
+    """The pages of the checkout. Hidden folders are left out, because tools put a README into their caches."""
+    found = (page for pattern in PAGES for page in ROOT.glob(pattern))
+    return sorted(page for page in found if not any(part.startswith('.') for part in page.relative_to(ROOT).parts))
 
 
 def as_index(path: str) -> str:

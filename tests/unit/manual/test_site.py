@@ -21,6 +21,14 @@ def test_the_sources_have_the_reference_the_pictures_and_a_sidebar_in_the_order_
     assert '](docs/index.md)' in home
 
 
+def test_the_readme_in_a_hidden_folder_is_no_page(tmp_path: Path, monkeypatch) -> None:
+    for folder in ('examples/operators/a', 'examples/operators/.pytest_cache'):
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / folder / 'README.md').touch()
+    monkeypatch.setattr(sources, 'ROOT', tmp_path)
+    assert sources.pages() == [tmp_path / 'examples/operators/a/README.md']
+
+
 def test_a_file_from_another_host_is_found_and_a_link_to_one_is_not(tmp_path: Path) -> None:
     page = '<a href="https://a.test"><script src="//b.test/x.js"><link rel="x" href="https://c.test"><img src="d.svg">'
     (tmp_path / 'index.html').write_text(page)
