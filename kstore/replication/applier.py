@@ -14,7 +14,9 @@ from kstore.replication.trace import Phase, Trace, Tracer
 class Applier:
     """Committed entries that are not applied yet, and the proposers that wait for entries, both in log order."""
 
-    def __init__(self, fsm: Fsm, tracer: Tracer | None, *, pause_s: float, on_resume: Callable[[], None]) -> None:
+    def __init__(
+        self, fsm: Fsm, tracer: Tracer | None, *, pause_s: Callable[[], float], on_resume: Callable[[], None]
+    ) -> None:
         self._fsm = fsm
         self._tracer = tracer
         self._pause_s = pause_s
@@ -46,7 +48,7 @@ class Applier:
         self.committed = entries[len(results) :]
         self.is_paused = bool(self.committed)
         if self.is_paused:
-            asyncio.get_running_loop().call_later(self._pause_s, self._resume)
+            asyncio.get_running_loop().call_later(self._pause_s(), self._resume)
         self._progressed.set()
         waiters = self.waiters
         while waiters and waiters[0][0] <= last:

@@ -53,7 +53,7 @@ class Node:
         self._fsm = fsm
         self._tracer = tracer
         self._snapshots = SnapshotFiles(config.data_dir / 'snap', env.disk)
-        self._applier = Applier(fsm, tracer, pause_s=config.apply_pause_s, on_resume=self._iterate)
+        self._applier = Applier(fsm, tracer, pause_s=lambda: self.config.apply_pause_s, on_resume=self._iterate)
         self._traffic = Traffic(transport, self._snapshots, fsm, self._applier, self._schedule)
         self.writer = LogWriter(config, env, self._applier, self._traffic, self._schedule)
         self._reads = Reads(self._raft_config, env.rng)

@@ -31,7 +31,9 @@ def test_each_phase_gets_the_time_that_passed_in_it() -> None:
         return [e.data for e in entries]
 
     tracer = Tracer(clock, 0.010)  # type: ignore[arg-type]
-    applier = Applier(SimpleNamespace(apply=apply, publish=lambda: None), tracer, pause_s=0, on_resume=lambda: None)
+    applier = Applier(
+        SimpleNamespace(apply=apply, publish=lambda: None), tracer, pause_s=lambda: 0, on_resume=lambda: None
+    )
     trace = tracer.begin(Command(Action.PUT, [b'/a', b'1', 0, 0]).encode())
     clock.at = 0.001
     applier.expect(7, results.append, trace)
