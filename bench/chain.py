@@ -37,8 +37,8 @@ from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab import progress
 
 CALLS, SMOKE_CALLS = 3_000, 30

@@ -17,7 +17,7 @@ from pathlib import Path
 from bench.common import Settings, rss_mb
 from bench.figures import Figures, emit
 from kcore.meta.gvk import CONFIGMAPS
-from kctl import testing
+from kubeling import testing
 from scripts.lab import progress
 
 TESTS = """
@@ -43,7 +43,7 @@ def under_pytest(fixture: str, count: int) -> None:
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, 'test_it.py').write_text(TESTS.format(fixture=fixture, count=count))
         calls = [[time.time(), 0.0]]
-        subprocess.check_output([sys.executable, '-m', 'pytest', '-p', 'kctl.pytest_plugin'], cwd=folder, env=env)
+        subprocess.check_output([sys.executable, '-m', 'pytest', '-p', 'kubeling.pytest_plugin'], cwd=folder, env=env)
         calls += map(json.loads, Path(folder, 'calls').read_text().splitlines())
     first, further = Figures(), Figures()
     for before, after in pairwise(calls):

@@ -34,8 +34,8 @@ from bench.api import PODS, Server, connected, pod, request, serving
 from bench.common import Settings, cpu_s, now, percentile
 from bench.figures import Figures, emit
 from kcore.env import Env
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab import progress
 
 FLOOD_CONNECTIONS = 100

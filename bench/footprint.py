@@ -18,8 +18,8 @@ import psutil
 from bench.common import Settings, cpu_s, now
 from bench.figures import Figures, emit, reporting
 from kcore.env import Env
-from kctl.local import clusters
-from kctl.local.layout import Layout
+from kubeling.cluster.directory import clusters
+from kubeling.cluster.settings.layout import Layout
 from scripts.lab.localcluster import OFFLINE
 
 SHAPES = {

@@ -23,8 +23,8 @@ from bench.common import Settings, cpu_s
 from bench.figures import Figures, emit
 from bench.images.traffic import WRK, nginx, nginx_config
 from bench.pods import BenchError
+from kclient.blocking.http import Http
 from kcore.meta.objects import Obj
-from kctl.api.http import Http
 from scripts.lab import progress
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab, Machine, unavailable

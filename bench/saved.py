@@ -28,9 +28,9 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CRDS, PERSISTENTVOLUMECLAIMS, PODS, SERVICES
 from kcore.meta.objects import is_pod_ready
-from kctl.local.waiting import START_TIMEOUT_S, seen
 from knode.node.linux import userns
 from knode.node.machine import architecture
+from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
 from scripts.lab import localcluster, progress
 from tests.support.registry.recipes import POSTGRES, postgres
 from tests.support.registry.server import RegistryServer

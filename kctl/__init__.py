@@ -1,1 +1,14 @@
-"""Command line, local cluster, test fixture."""
+"""The command line. What its commands do is in `kubeling`."""
+
+import sys
+
+from kcore.released import Finder
+
+_TESTING = ('clock', 'faults', 'machine', 'nodes', 'stores')
+MOVED = {
+    'kctl.pytest_plugin': 'kubeling.pytest_plugin',
+    **{f'kctl.testing.{name}': f'kubeling.testing.{name}' for name in _TESTING},
+}
+"""The paths of earlier releases. See `kcore.released`."""
+
+sys.meta_path.append(Finder(MOVED))

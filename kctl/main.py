@@ -15,10 +15,10 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Failures, Refused, Unreachable
 from kcore import KUBERNETES, __version__, imports, output
 from kcore.meta.gvk import BadNameError
 from kcore.terminal import Terminal
-from kctl.errors import CliError, Failures, Refused, Unreachable
 from kctl.terminal import adapt_to
 from kctl.verbs.lib.flags import for_click
 from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
@@ -103,7 +103,7 @@ class Verbs(Commands):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[0] in KUBECTLS:
-            raise CliError(f'`{args[0]}` is for kubectl, which takes the same kubeconfig; kctl has not got it')
+            raise CommandError(f'`{args[0]}` is for kubectl, which takes the same kubeconfig; kctl has not got it')
         if isinstance(ctx.obj, Terminal):
             adapt_to(args)
         return super().resolve_command(ctx, args)
@@ -140,7 +140,7 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         return _fail(f"error: {with_advice(e.format_message(), words)}\nSee '{name} --help' for usage.")
     except click.ClickException as e:
         return _fail(f'error: {e.format_message()}')
-    except (CliError, BadNameError) as e:
+    except (CommandError, BadNameError) as e:
         return _fail(with_advice(f'error: {e}', words))
     except Refused as e:
         return _fail(e.text())

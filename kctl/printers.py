@@ -1,8 +1,4 @@
-"""Output formats: aligned columns, the server's Table, YAML, JSON, names, custom columns, JSONPath.
-
-Column widths follow kubectl's tab writer: three blanks between columns, at least six characters a column. As there,
-they only grow while a watch goes on.
-"""
+"""Output formats: the server's Table, YAML, JSON, names, custom columns and JSONPath."""
 
 from __future__ import annotations
 
@@ -13,38 +9,16 @@ from typing import Any
 
 import click
 
+from kclient.blocking import jsonpath
+from kclient.blocking.errors import CommandError
+from kclient.blocking.jsonpath import escaped
 from kcore import goyaml
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
-from kctl.api import jsonpath
-from kctl.api.jsonpath import escaped
-from kctl.errors import CliError
-from kctl.files import read
+from kubeling.files import read
+from kubeling.text.columns import Columns
 
-PADDING = 3
-COLUMN_MIN = 6
 FORMATS = ('name', 'yaml', 'json', 'jsonpath', 'jsonpath-as-json', 'jsonpath-file', 'custom-columns')
-
-
-class Columns:
-    """Aligns rows; remembers widths from one call to the next."""
-
-    def __init__(self) -> None:
-        self._widths: list[int] = []
-
-    def format(self, rows: Sequence[Sequence[str]]) -> list[str]:
-        """One line a row; the last cell is not padded."""
-        for row in rows:
-            for i, cell in enumerate(row[:-1]):
-                width = max(COLUMN_MIN, len(cell) + PADDING)
-                if i == len(self._widths):
-                    self._widths.append(width)
-                self._widths[i] = max(self._widths[i], width)
-        return [''.join([*(c.ljust(self._widths[i]) for i, c in enumerate(r[:-1])), r[-1] if r else '']) for r in rows]
-
-
-def aligned(rows: Sequence[Sequence[str]]) -> str:
-    return '\n'.join(Columns().format(rows))
 
 
 class TablePrinter:
@@ -149,17 +123,17 @@ def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> li
             return 2, str(found[0])
 
     if path and items and not any(key(item)[0] for item in items):
-        raise CliError(f'couldn\'t find any field with path "{path}" in the list of objects')
+        raise CommandError(f'couldn\'t find any field with path "{path}" in the list of objects')
     return sorted(items, key=key) if path else items
 
 
 def _columns(spec: str) -> list[tuple[str, str]]:
-    """The titles and paths of `NAME:.metadata.name,NODE:.spec.nodeName`. Raises CliError."""
+    """The titles and paths of `NAME:.metadata.name,NODE:.spec.nodeName`. Raises CommandError."""
     columns: list[tuple[str, str]] = []
     for part in _split_commas(spec):
         title, colon, path = part.partition(':')
         if not colon or not path:
-            raise CliError(f'unexpected custom-columns spec: {part}, expected <header>:<json-path-expr>')
+            raise CommandError(f'unexpected custom-columns spec: {part}, expected <header>:<json-path-expr>')
         columns.append((title, jsonpath.relaxed(path)))
     return columns
 
@@ -188,7 +162,7 @@ def _plain(value: Any) -> str:
 
 
 class Format:
-    """The value of -o. It prints whole objects; the formats `wide` and none are the caller's. Raises CliError."""
+    """The value of -o. It prints whole objects; the formats `wide` and none are the caller's. Raises CommandError."""
 
     def __init__(self, output: str, *, tables: bool = False, headers: bool = True, managed: bool = False) -> None:
         name, _, self._template = output.partition('=')
@@ -196,9 +170,9 @@ class Format:
         allowed = sorted((*FORMATS, *(('wide', 'custom-columns-file') if tables else ())))
         if name and self.name not in allowed:
             problem = f'unable to match a printer suitable for the output format "{output}"'
-            raise CliError(f'{problem}, allowed formats are: {",".join(allowed)}')
+            raise CommandError(f'{problem}, allowed formats are: {",".join(allowed)}')
         if self.name.startswith('jsonpath') and not self._template:
-            raise CliError('template format specified but no template given')
+            raise CommandError('template format specified but no template given')
         if self.name.endswith('-file'):
             self._read(read(Path(self._template)).decode('utf-8-sig', 'replace'))
         if self.name.startswith('jsonpath'):
@@ -213,7 +187,7 @@ class Format:
         if self.name == 'custom-columns':
             titles, paths, *_ = (line.split() for line in (*text.splitlines(), '', ''))
             if len(titles) != len(paths):
-                raise CliError(f'the file of columns has {len(titles)} titles and {len(paths)} paths')
+                raise CommandError(f'the file of columns has {len(titles)} titles and {len(paths)} paths')
             self._template = ','.join(map(':'.join, zip(titles, paths, strict=True)))
 
     def print(self, obj: Obj) -> None:

@@ -18,10 +18,10 @@ from kcore.process import Ready
 from kcore.tasks import DataLost, causes, start, start_essential
 from kstore import datadir
 from kstore.config import StoreConfig
-from kstore.door.entrance import Entrance
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
 from kstore.errors import Corrupt, Refused
+from kstore.etcdapi.entrance import Entrance
 from kstore.member.member import Member
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import ConfState

@@ -1,22 +1,23 @@
 """Kubeling's Python API. See `kctl help python-api`.
 
 `testing` runs a Kubernetes inside a test, `client` talks to any Kubernetes, `controller` declares and runs
-controllers, and `store` talks to the key-value store. All other packages of the distribution are internal.
+controllers, and `store` talks to the key-value store. All other modules and packages are internal.
 """
 
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from kcore import __version__
-
 __all__ = ['__version__', 'client', 'controller', 'store', 'testing']
 
 if TYPE_CHECKING:
+    from kcore import __version__
     from kubeling import client, controller, store, testing
 else:
 
     def __getattr__(name: str) -> object:
-        """Each module is imported at its first use, because `testing` imports every component."""
+        """Import each name at its first use, because pytest imports this package in every run."""
+        if name == '__version__':
+            return import_module('kcore').__version__
         if name not in __all__:
             raise AttributeError(f'module {__name__!r} has no attribute {name!r}')
         return import_module(f'{__name__}.{name}')

@@ -18,10 +18,10 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 from bench.api import Server, serving
+from kclient.blocking import manifests
+from kclient.blocking.errors import CommandError
+from kclient.blocking.manifests import Manifest
 from kcore.meta.objects import Obj
-from kctl.api import manifests
-from kctl.api.manifests import Manifest
-from kctl.errors import CliError
 from scripts.lab import guard
 
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
@@ -82,7 +82,7 @@ def read(paths: Iterable[Path], refused: Callable[[str, str], None]) -> list[Man
         for file in below if path.is_dir() else [path]:
             try:
                 found += manifests.read([str(file)])
-            except CliError as e:
+            except CommandError as e:
                 refused(str(file), str(e).removeprefix(f'{file}: '))
     return found
 

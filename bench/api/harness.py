@@ -17,8 +17,8 @@ import orjson
 from bench.common import cpu_s, latencies, now
 from bench.figures import Figures
 from kcore.env import Env
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 
 PODS = '/api/v1/namespaces/default/pods'
 Cases = AsyncIterator[tuple[str, Figures]]

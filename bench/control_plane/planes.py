@@ -19,8 +19,8 @@ from bench.common import MEMBERS, cpu_s, now
 from bench.control_plane.wires import JSON_1, PROTOBUF_2, Wire, WrongAnswer
 from kcore.env import Env
 from kcore.features.gates import Gates, gates_of
-from kctl.local import clusters
-from kctl.local.layout import Layout
+from kubeling.cluster.directory import clusters
+from kubeling.cluster.settings.layout import Layout
 from scripts.comparison import sides
 from scripts.comparison.client import Client, Request
 from scripts.lab import localcluster

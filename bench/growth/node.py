@@ -12,7 +12,7 @@ from typing import Any
 from bench.common import cpu_s
 from bench.figures import Figures
 from bench.growth import Case
-from kctl.testing import LocalCluster
+from kubeling.testing import LocalCluster
 from scripts.lab.localcluster import cluster
 
 SIMULATED = '{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: simulated}, handler: simulated}'

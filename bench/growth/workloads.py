@@ -22,7 +22,7 @@ from kcontrol.kinds import JOBS, PODDISRUPTIONBUDGETS, STATEFULSETS
 from kcore.env import Env
 from kcore.meta.gvk import DEPLOYMENTS, NAMESPACES, NETWORKPOLICIES, PERSISTENTVOLUMES, PODS, SERVICES, Resource
 from kcore.meta.objects import Obj, name_of, status_of
-from kctl.local.waiting import seen
+from kubeling.cluster.reports.waiting import seen
 from scripts.lab.localcluster import cluster, components, workload
 
 Objects = Iterable[tuple[Resource, Obj]]

@@ -20,7 +20,7 @@ from bench.figures import Figures, emit
 from bench.images import traffic
 from bench.images.lab import Lab, processes_cpu_s
 from bench.images.pods import connected, footprint_kib, processes
-from kctl.testing import LocalCluster
+from kubeling.testing import LocalCluster
 from scripts.lab.localcluster import ROOT, directory, up
 from tests.support.registry.recipes import busybox
 

@@ -21,7 +21,7 @@ from bench.images.lab import Lab
 from bench.images.pods import TIMEOUT_S, connected
 from bench.pods import BenchError
 from kcore.meta.gvk import PODS, SERVICES
-from kctl.testing import LocalCluster
+from kubeling.testing import LocalCluster
 from tests.support.registry.content import Entry
 from tests.support.registry.packages import files
 from tests.support.registry.recipes import Recipe, busybox

@@ -20,9 +20,9 @@ from bench.common import Target, cpu_s, kstore, now
 from bench.schedule.alone import check_placements
 from bench.schedule.workloads import node, pod
 from kcore.env import Env
-from kctl.local.credentials import kubeconfig
-from kctl.local.pki import Authority
-from kctl.local.plan import MANAGER, SCHEDULER
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import kubeconfig
+from kubeling.cluster.plan import MANAGER, SCHEDULER
 
 PATIENCE_S = 120.0
 EVENTS = '/api/v1/namespaces/default/events'

@@ -8,9 +8,9 @@ from typing import Literal, get_args, get_origin
 
 from pydantic.fields import FieldInfo
 
-from kctl.local.components import ENTRIES, Entry
-from kctl.local.layout import Role
 from kstore.standalone import sources
+from kubeling.cluster.settings.components import ENTRIES, Entry
+from kubeling.cluster.settings.layout import Role
 
 TITLES: dict[Role, str] = {
     'store': 'Store',

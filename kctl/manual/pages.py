@@ -10,7 +10,7 @@ from importlib.resources.abc import Traversable
 
 import click
 
-from kctl.errors import CliError
+from kclient.blocking.errors import CommandError
 
 INDEX = 'manual'
 """The topic of the page that lists all others."""
@@ -71,11 +71,11 @@ def headings(text: str) -> list[re.Match[str]]:
 
 
 def section(text: str, anchor: str) -> str:
-    """The section of a page with this anchor, and its subsections. Raises CliError."""
+    """The section of a page with this anchor, and its subsections. Raises CommandError."""
     every = headings(text)
     anchors = [slug(heading['title']) for heading in every]
     if anchor not in anchors:
-        raise CliError(f'the page has no section {anchor!r}; it has {", ".join(anchors[1:]) or "none"}')
+        raise CommandError(f'the page has no section {anchor!r}; it has {", ".join(anchors[1:]) or "none"}')
     first, *later = every[anchors.index(anchor) :]
     ends = (heading.start() for heading in later if len(heading['marks']) <= len(first['marks']))
     return text[first.start() : next(ends, len(text))]

@@ -1,14 +1,20 @@
-"""A whole Kubernetes inside a test, with time and faults under control. See docs/testing-your-operator.md."""
+"""The path of `kubeling.testing` in releases 0.1.0 and 0.2.0."""
 
-from kctl.testing.calls import Call, Calls
-from kctl.testing.core import Cluster
-from kctl.testing.errors import ClusterFailed, CommandFailed, UsageError
-from kctl.testing.journal import Write
-from kctl.testing.local import LocalCluster, local_cluster
-from kctl.testing.parts import Snapshot
-from kctl.testing.runner import run
-from kctl.testing.synchronous import SyncCluster
-from knode.runtime.scripts import Container
+from kubeling.testing import (
+    Call,
+    Calls,
+    Cluster,
+    ClusterFailed,
+    CommandFailed,
+    Container,
+    LocalCluster,
+    Snapshot,
+    SyncCluster,
+    UsageError,
+    Write,
+    local_cluster,
+    run,
+)
 
 cluster = local_cluster
 """The name of `local_cluster` in release 0.2.0."""

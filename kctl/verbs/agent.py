@@ -15,16 +15,16 @@ from urllib.parse import urlsplit
 
 import click
 
+from kclient.blocking.errors import CommandError
+from kclient.blocking.jointokens import ROSTER_ENTRY
 from kcore import gitignore, imports
 from kcore.env import Env
-from kctl.api.jointokens import ROSTER_ENTRY
-from kctl.errors import CliError
-from kctl.local import network
-from kctl.local.images import image_options, node_flags, parse_sources
-from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout
 from kctl.verbs.lib.clusters import AGENT_DATA, DEVICES, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand, secret_from
 from kctl.verbs.lib.suggestions import Commands
+from kubeling.cluster.settings import network
+from kubeling.cluster.settings.images import image_options, node_flags, parse_sources
+from kubeling.cluster.settings.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout
 
 if TYPE_CHECKING:
     from knode.agent.discovery import Discovery
@@ -100,12 +100,12 @@ def _run_machine(
 ) -> None:  # fmt: skip
     """Run as an agent in a cluster of `kctl server`, whose roster also gives the address of the name server."""
     with imports.quickly():
-        from kctl.machines import launch  # noqa: PLC0415
-        from kctl.machines.settings import Options  # noqa: PLC0415
+        from kubeling.cluster.machines import launch  # noqa: PLC0415
+        from kubeling.cluster.machines.settings import Options  # noqa: PLC0415
 
     host, _, port = listen.partition(':')
     if port not in ('', str(KUBELET_PORT)):
-        raise CliError(f'--listen: the machines of this cluster use port {KUBELET_PORT}')
+        raise CommandError(f'--listen: the machines of this cluster use port {KUBELET_PORT}')
     options = Options(name=name, address=host or None, labels=labels or None, **more)
     launch.run(launch.Start(data=data_dir.resolve(), server=False, options=options, urls=urls, token=token), env)
 
@@ -158,7 +158,7 @@ def image_flags(
 ) -> list[str]:  # fmt: skip
     """The node's image flags.
 
-    It keeps its sources; one that has run without them is from release 0.1. Raises CliError.
+    It keeps its sources; one that has run without them is from release 0.1. Raises CommandError.
     """
     file = data_dir / 'image-sources'
     default = ','.join(OLD_SOURCES if env.disk.exists(data_dir / 'pods') else NEW_SOURCES)
@@ -166,37 +166,37 @@ def image_flags(
     try:
         flags = node_flags(parse_sources(text), registry_mirrors or (), insecure_registries or ())
     except ClusterError as e:
-        raise CliError(str(e)) from None
+        raise CommandError(str(e)) from None
     env.disk.replace(file, text.encode())
     return [f'--{name}={value}' for name, value in flags.items()]
 
 
 def join_token(token: str, file: Path | None, env: Env) -> str:
-    """The join token from the flag or from its file. Raises CliError."""
+    """The join token from the flag or from its file. Raises CommandError."""
     if file is None:
         return token
     if token:
-        raise CliError(f'--token (or {TOKEN_VARIABLE}) and --token-file exclude each other')
+        raise CommandError(f'--token (or {TOKEN_VARIABLE}) and --token-file exclude each other')
     return secret_from(file, '--token-file', 'Token', env)
 
 
 def url(text: str, option: str = '--server') -> str:
-    """The https URL of an API server, from the value of an option. Raises CliError."""
+    """The https URL of an API server, from the value of an option. Raises CommandError."""
     found = text if '://' in text else f'https://{text}'
     if urlsplit(found).scheme != 'https' or not urlsplit(found).hostname:
-        raise CliError(f'{option}: {text!r} is not the https URL of an API server')
+        raise CommandError(f'{option}: {text!r} is not the https URL of an API server')
     return found.rstrip('/')
 
 
 def own_address(server: str, name: str) -> str:
     """The address by which this machine reaches the server. For a server on this machine, it is a free loopback one."""
-    from kctl.machines.settings import source_address  # noqa: PLC0415
+    from kubeling.cluster.machines.settings import source_address  # noqa: PLC0415
 
     parts = urlsplit(server)
     try:
         address = source_address((parts.hostname or '', parts.port or 443))
     except OSError as e:
-        raise CliError(f'{server} cannot be reached: {e}; name the own address with --listen') from None
+        raise CommandError(f'{server} cannot be reached: {e}; name the own address with --listen') from None
     if not ipaddress.ip_address(address).is_loopback:
         return address
     spread = int.from_bytes(hashlib.sha256(f'{server} {name}'.encode()).digest()[:4])

@@ -6,10 +6,10 @@ from typing import Any
 
 import click
 
-from kctl import printers
-from kctl.errors import CliError
+from kclient.blocking.errors import CommandError
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, Verb, say, with_session
+from kubeling.text.columns import aligned
 
 
 @click.command('api-resources', cls=Verb)
@@ -30,7 +30,7 @@ def command(session: Session, **options: Any) -> None:
     """Print the resources of the server."""
     output, namespaced, api_group = options['output'], options['namespaced'], options['api_group']
     if output not in ('', 'wide', 'name'):
-        raise CliError(f'--output {output} is not available')
+        raise CommandError(f'--output {output} is not available')
     needed = {v for v in options['verbs'].split(',') if v}
     found = [
         k
@@ -61,7 +61,7 @@ def command(session: Session, **options: Any) -> None:
     if not options['no_headers']:
         titles = ['NAME', 'SHORTNAMES', 'APIVERSION', 'NAMESPACED', 'KIND']
         rows.insert(0, titles + (['VERBS', 'CATEGORIES'] if output == 'wide' else []))
-    say(printers.aligned(rows))
+    say(aligned(rows))
 
 
 @click.command('api-versions', cls=Verb)

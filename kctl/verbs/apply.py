@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.objects import Obj
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.making import LAST_APPLIED, annotated
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
@@ -45,15 +45,15 @@ ATTEMPTS = 5
 def command(session: Session, **options: Any) -> None:
     """Apply manifests from files, directories or standard input."""
     if not options['files']:
-        raise CliError('must specify one of -f and -k')
+        raise CommandError('must specify one of -f and -k')
     if options['force_conflicts'] and not options['server_side']:
-        raise CliError('--force-conflicts only works with --server-side')
+        raise CommandError('--force-conflicts only works with --server-side')
     writer = Writer(session, options, MANAGER)
     if options['server_side'] and writer.offline:
-        raise CliError("--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)")
+        raise CommandError("--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)")
     found, applied = objects(session, options, read=False), []
     if not found and not session.failures:
-        raise CliError('no objects passed to apply')
+        raise CommandError('no objects passed to apply')
     for target, obj in found:
         with session.going_on(target.doing('applying')):
             if options['server_side']:
@@ -82,7 +82,9 @@ def _server_side(session: Session, options: dict[str, Any], target: Target, obj:
     except Refused as e:
         if e.reason != 'Conflict':
             raise
-        raise CliError(f'{e}\nDrop these fields from the manifest, or take them over with --force-conflicts.') from e
+        raise CommandError(
+            f'{e}\nDrop these fields from the manifest, or take them over with --force-conflicts.'
+        ) from e
     if options['dry_run'] != 'none' or not (earlier := _recorders(after, 'Update')):
         return after
     if manager == SERVER_SIDE_MANAGER and not _recorders(after, 'Apply'):  # the annotation outlives the change

@@ -12,10 +12,10 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.layout import NODES_MAX, ClusterError, Layout
 from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, data_dir_option, loaded, one_line_errors
 from kctl.verbs.lib.machines import machine_in, require_usable
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
+from kubeling.cluster.settings.layout import NODES_MAX, ClusterError, Layout
 
 
 @click.command()
@@ -31,8 +31,8 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
     holds the rest and the exit code is 1.
     """
     with imports.quickly():
-        from kctl.backup.save import default_name, save  # noqa: PLC0415
-        from kctl.local.backups import journal  # noqa: PLC0415
+        from kubeling.cluster.archives.backup.save import default_name, save  # noqa: PLC0415
+        from kubeling.cluster.directory import journal  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)
@@ -79,10 +79,11 @@ def restore(
 ) -> None:
     """Recreate a cluster from a backup, with this machine as its only server."""
     with imports.quickly():
-        from kctl.backup import restore as restoring  # noqa: PLC0415
-        from kctl.local import configfile, intact  # noqa: PLC0415
-        from kctl.local.lock import exclusive  # noqa: PLC0415
-        from kctl.machines import launch  # noqa: PLC0415
+        from kubeling.cluster.archives.backup import restore as restoring  # noqa: PLC0415
+        from kubeling.cluster.directory import intact  # noqa: PLC0415
+        from kubeling.cluster.directory.lock import exclusive  # noqa: PLC0415
+        from kubeling.cluster.machines import launch  # noqa: PLC0415
+        from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
     env, data = Env.real(), data_dir.resolve()
     if check:

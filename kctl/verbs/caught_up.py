@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.http import ANSWER_S
 from kcore.contracts import catchup
-from kctl.api.http import ANSWER_S
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, with_session
+from kubeling.text.durations import seconds
 
 
 @click.command('caught-up', cls=Verb)
@@ -22,11 +22,11 @@ def command(session: Session, timeout: str) -> None:
     """
     timeout_s = seconds(timeout)
     if timeout_s <= 0:
-        raise CliError(f'--timeout must be positive, not {timeout}')
+        raise CommandError(f'--timeout must be positive, not {timeout}')
     try:
         session.http.wait_for(catchup.PATH, {'timeout': f'{timeout_s:f}s'}, within_s=timeout_s + ANSWER_S)
     except Refused as e:
         if e.code == 404:
-            raise CliError('this server cannot tell: it is not Kubeling, or an older release') from None
+            raise CommandError('this server cannot tell: it is not Kubeling, or an older release') from None
         raise
     say('the cluster has caught up')

@@ -13,11 +13,6 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local import release
-from kctl.local.backups import options as backups
-from kctl.local.images import image_options, registry_options
-from kctl.local.layout import ClusterError, Layout
-from kctl.local.network import network_options
 from kctl.verbs import cluster_end, cluster_run, volume
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
@@ -37,9 +32,14 @@ from kctl.verbs.lib.clusters import (
     require_outside,
 )
 from kctl.verbs.lib.machines import operations_in
+from kubeling.cluster import release
+from kubeling.cluster.settings import backups
+from kubeling.cluster.settings.images import image_options, registry_options
+from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.network import network_options
 
 if TYPE_CHECKING:
-    from kctl.saved.start import Origin
+    from kubeling.cluster.archives.saved.start import Origin
 
 
 @click.group('cluster', cls=Verbs)
@@ -99,7 +99,7 @@ def up(data_dir: Path, source: Path | None, *, trust: bool, **options: Any) -> N
             raise click.UsageError('--trust needs --from.')
         return _start(data_dir, restart=False, **options)
     with imports.quickly():
-        from kctl.saved import file, start  # noqa: PLC0415
+        from kubeling.cluster.archives.saved import file, start  # noqa: PLC0415
 
     with file.opened(source) as saved:
         return _start(data_dir, restart=False, origin=start.Origin(saved, trust, data_dir.resolve()), **options)
@@ -115,9 +115,9 @@ def save(file: str, data_dir: Path) -> None:
     The cluster may be running. Its pods with volumes are paused while these are read.
     """
     with imports.quickly():
-        from kctl.local import configfile  # noqa: PLC0415
-        from kctl.local.progress import Progress  # noqa: PLC0415
-        from kctl.saved.save import save as write  # noqa: PLC0415
+        from kubeling.cluster.archives.saved.save import save as write  # noqa: PLC0415
+        from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
+        from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
     layout = loaded(data_dir, env := Env.real())
     configfile.export(layout.data, env)  # it may name the directory of volumes
@@ -129,7 +129,7 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(start)
     def checked(*, data_dir: Path, **options: Any) -> None:
-        from kctl.local import clusters, hints  # noqa: PLC0415
+        from kubeling.cluster.directory import clusters, hints  # noqa: PLC0415
 
         layout = loaded(data_dir, env := Env.real())
         if layout.has_peers:
@@ -161,8 +161,9 @@ def _start(
 ) -> None:  # fmt: skip
     with imports.quickly():
         from kcore import linux  # noqa: PLC0415
-        from kctl.local import cluster, clusters, down, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
-        from kctl.local.progress import Progress  # noqa: PLC0415
+        from kubeling.cluster.directory import clusters, hints, lock  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import cluster, down, launch, merging  # noqa: PLC0415
+        from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
     env = Env.real()
     progress = Progress(env)
@@ -198,7 +199,7 @@ def _start(
         else:
             release.require_served(layout, wish, env)
     if example:
-        from kctl.local.example import run_example  # noqa: PLC0415
+        from kubeling.cluster.lifecycle.example import run_example  # noqa: PLC0415
 
         try:
             asyncio.run(run_example(example, layout, env, progress))
@@ -228,7 +229,7 @@ def _start(
 def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> None:
     """Run a third of a cluster on this machine in this terminal. For separate machines, see `kctl server`."""
     with imports.quickly():
-        from kctl.local import cluster, launch  # noqa: PLC0415 — `kctl version` must not pay for it
+        from kubeling.cluster.lifecycle import cluster, launch  # noqa: PLC0415
 
     env = Env.real()
     wish = release.take_wish(more)
@@ -245,8 +246,8 @@ def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> 
 def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
     """Print the cluster's kubeconfig, or merge it into your own."""
     with imports.quickly():
-        from kctl.files import git_warning  # noqa: PLC0415
-        from kctl.local import merging  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import merging  # noqa: PLC0415
+        from kubeling.files import git_warning  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)

@@ -10,8 +10,8 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, elsewhere, one_line_errors
+from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
 
 
 def _say(text: str) -> None:
@@ -23,8 +23,8 @@ def _say(text: str) -> None:
 def list_() -> None:
     """Show the clusters that run on this machine, wherever their data are."""
     from kcore.meta.times import human_duration  # noqa: PLC0415 — `kctl version` must not pay for it
-    from kctl.local import clusters  # noqa: PLC0415
-    from kctl.printers import aligned  # noqa: PLC0415
+    from kubeling.cluster.directory import clusters  # noqa: PLC0415
+    from kubeling.text.columns import aligned  # noqa: PLC0415
 
     env = Env.real()
     rows = []
@@ -46,8 +46,8 @@ def list_() -> None:
 @one_line_errors
 def down(data_dir: Path, *, all_: bool) -> None:
     """Stop every process of the cluster, pods included; the data stay."""
-    from kctl.local import clusters  # noqa: PLC0415 — `kctl version` must not pay for it
-    from kctl.local.down import down as stop  # noqa: PLC0415
+    from kubeling.cluster.directory import clusters  # noqa: PLC0415 — `kctl version` must not pay for it
+    from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
     if all_:
@@ -74,8 +74,9 @@ def down(data_dir: Path, *, all_: bool) -> None:
 def delete(data_dir: Path, *, yes: bool) -> None:
     """Stop the cluster and delete its data directory."""
     with imports.quickly():
-        from kctl.local import merging, removal  # noqa: PLC0415
-        from kctl.local.down import down as stop  # noqa: PLC0415
+        from kubeling.cluster.directory import removal  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import merging  # noqa: PLC0415
+        from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
     layout = Layout.load_or_default(data_dir.resolve(), env)

@@ -11,11 +11,11 @@ from typing import Any, NoReturn
 import click
 
 from kcore import imports
-from kctl.local.images import image_options, registry_options
-from kctl.local.layout import ClusterError
-from kctl.local.network import network_options
-from kctl.local.release import release_options, take_wish
 from kctl.verbs.lib.clusters import COMPONENT_PODS, DEVICES, SINGLE_PROCESS, from_options
+from kubeling.cluster.release import release_options, take_wish
+from kubeling.cluster.settings.images import image_options, registry_options
+from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.settings.network import network_options
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -57,8 +57,9 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
         fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():
         from kcore.env import Env  # noqa: PLC0415
-        from kctl import throwaway  # noqa: PLC0415
-        from kctl.local import configfile, foreground  # noqa: PLC0415
+        from kubeling import throwaway  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import foreground  # noqa: PLC0415
+        from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
     foreground.exit_on_signals()
     try:

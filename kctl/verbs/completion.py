@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 from click.shell_completion import get_completion_class
 
-from kctl.errors import CliError
+from kclient.blocking.errors import CommandError
 
 FILES = {'bash': '~/.bashrc', 'zsh': '~/.zshrc', 'fish': '~/.config/fish/completions/kctl.fish'}
 
@@ -17,5 +17,5 @@ def command(ctx: click.Context, shell: str) -> None:
     """Print the completion script of a shell: `source <(kctl completion bash)`."""
     made = get_completion_class(shell)
     if made is None:
-        raise CliError(f'there is no completion for {shell}')
+        raise CommandError(f'there is no completion for {shell}')
     click.echo(made(ctx.find_root().command, {}, 'kctl', '_KCTL_COMPLETE').source())

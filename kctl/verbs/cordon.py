@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import spec_of
-from kctl.errors import CliError
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import objects
@@ -37,11 +37,11 @@ def uncordon(session: Session, **options: Any) -> None:
 def _set(session: Session, options: dict[str, Any], *, unschedulable: bool) -> None:
     word, args = 'cordoned' if unschedulable else 'uncordoned', options['args']
     if args and options['selector']:
-        raise CliError('cannot specify both a node name and a --selector option')
+        raise CommandError('cannot specify both a node name and a --selector option')
     writer = writing.Writer(session, options)
     for target, node in objects(session, {**options, 'args': args if '/' in ''.join(args) else ('nodes', *args)}):
         if (r := target.known.resource) != NODES:
-            raise CliError(f'expected resource of type node, got "{r.group}/{r.version}, Resource={r.plural}"')
+            raise CommandError(f'expected resource of type node, got "{r.group}/{r.version}, Resource={r.plural}"')
         if bool(spec_of(node).get('unschedulable')) == unschedulable:
             writer.report(node, f'already {word}')
         else:

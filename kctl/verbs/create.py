@@ -8,8 +8,8 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from kctl.api import manifests
-from kctl.errors import CliError
+from kclient.blocking import manifests
+from kclient.blocking.errors import CommandError
 from kctl.verbs.lib import flags, makers, targets, values, writing
 from kctl.verbs.lib.making import annotated, create
 from kctl.verbs.lib.session import GLOBAL, Session, Verb, with_session
@@ -55,7 +55,7 @@ def command(session: Session, **options: Any) -> None:
     if args[:1] == ('user',):
         _allow(('groups', 'lasts'))
         if len(args) != 2:
-            raise CliError(f'exactly one NAME is required, got {len(args) - 1}')
+            raise CommandError(f'exactly one NAME is required, got {len(args) - 1}')
         print(create_user(session, args[1], options['groups'], options['lasts']).decode(), end='')
     elif args and not options['files']:
         form, name, rest = makers.form_of(args)
@@ -65,12 +65,12 @@ def command(session: Session, **options: Any) -> None:
         obj = form.make(name, rest, options)
         create(session, writer, annotated(obj) if options['save_config'] else obj)
     elif args:
-        raise CliError(f'Unexpected args: [{" ".join(args)}]')
+        raise CommandError(f'Unexpected args: [{" ".join(args)}]')
     elif options['files']:
         _allow((*WRITING, 'files', 'recursive', 'selector'))
         _from_files(session, writer, options)
     else:
-        raise CliError('must specify one of -f and -k')
+        raise CommandError('must specify one of -f and -k')
 
 
 def _allow(names: Collection[str]) -> None:
@@ -86,7 +86,7 @@ def _from_files(session: Session, writer: Writer, options: dict[str, Any]) -> No
     """Create the objects of manifests. They need no name, so they are not handled as targets."""
     found = manifests.read(options['files'], recursive=options['recursive'])
     if not (found := [manifest for manifest in found if targets.selected(options, manifest.obj)]):
-        raise CliError('no objects passed to create')
+        raise CommandError('no objects passed to create')
     for manifest in found:
         with session.going_on(manifest.doing('creating')):
             resource, obj = resolve(session, manifest).resource, manifest.obj

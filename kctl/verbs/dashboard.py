@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore import imports
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
 
@@ -23,12 +23,12 @@ def command(session: Session, port: int | None, browser: bool) -> None:
     with imports.quickly():
         import asyncio  # noqa: PLC0415
 
-        from kctl.api.gateway import Gateway  # noqa: PLC0415
+        from kctl.verbs.lib.gateway import Gateway  # noqa: PLC0415
 
     try:
         session.http.raw('GET', '/ui/')
     except Refused as e:
-        raise CliError(f'{session.http.server} serves no dashboard at /ui/: {e}') from None
+        raise CommandError(f'{session.http.server} serves no dashboard at /ui/: {e}') from None
     session.http.get('/api')  # bad credentials are reported here, not in the browser
     acting_as = tuple(pair for pair in session.http.headers if pair[0].startswith('Impersonate-'))
     scope = {'namespace': session.namespace} if session.flags.namespace or session.namespace != 'default' else {}

@@ -8,15 +8,15 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.terminal import heed_hangup
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.writing import DRY_RUN, SUFFIXES
+from kubeling.text.durations import seconds
 
 POLL_S = 0.1
 """The first pause between checks whether an object is gone. It doubles up to a second."""
@@ -54,7 +54,7 @@ IMMEDIATE = (
 def command(session: Session, **options: Any) -> None:
     """Delete objects: `delete pod x`, `delete -f file`, `delete pods -l app=x`."""
     if options['output'] not in ('', 'name'):
-        raise CliError(f"unexpected -o output mode: {options['output']}. We only support '-o name'")
+        raise CommandError(f"unexpected -o output mode: {options['output']}. We only support '-o name'")
     deadline, body = seconds(options['timeout']), _options(options)
     targets = [target for target, _ in objects(session, options, read=False)]
     if session.flags.namespace and not options['all_namespaces'] and any(not t.namespace for t in targets):
@@ -74,14 +74,16 @@ def command(session: Session, **options: Any) -> None:
 
 
 def _options(options: dict[str, Any]) -> Obj:
-    """The DeleteOptions for the command's flags. Raises CliError."""
+    """The DeleteOptions for the command's flags. Raises CommandError."""
     if options['now'] and options['grace_period'] != -1:
-        raise CliError('--now and --grace-period cannot be specified together')
+        raise CommandError('--now and --grace-period cannot be specified together')
     if (policy := PROPAGATION.get(options['cascade'])) is None:
-        raise CliError(f'invalid cascade value ({options["cascade"]}). Must be "background", "foreground", or "orphan"')
+        raise CommandError(
+            f'invalid cascade value ({options["cascade"]}). Must be "background", "foreground", or "orphan"'
+        )
     grace = 1 if options['now'] else options['grace_period']
     if options['force'] and grace > 0:
-        raise CliError('--force and --grace-period greater than 0 cannot be specified together')
+        raise CommandError('--force and --grace-period greater than 0 cannot be specified together')
     if options['force']:
         grace = 0
         warn(IMMEDIATE)
@@ -113,7 +115,9 @@ def _await_gone(session: Session, deleted: Sequence[tuple[Target, str]], deadlin
         pause = POLL_S
         while _there(session, target, uid):
             if give_up is not None and clock.monotonic() >= give_up:
-                raise CliError(f'timed out waiting for the condition on {target.known.resource.plural}/{target.name}')
+                raise CommandError(
+                    f'timed out waiting for the condition on {target.known.resource.plural}/{target.name}'
+                )
             idle.wait(pause)
             pause = min(1.0, pause * 2)
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import Refused
 from kcore.meta.objects import Obj
-from kctl.errors import Refused
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.describers import DESCRIBERS, GENERIC
 from kctl.verbs.lib.describers.page import Page

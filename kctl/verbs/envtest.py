@@ -8,15 +8,15 @@ from pathlib import Path
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, minor_of
 from kcore.tasks import BadSetting
-from kctl.envtest import assets, switches
-from kctl.errors import CliError
-from kctl.local import nearest
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY
 from kctl.verbs.lib.session import Verb, say, warn
+from kubeling.cluster.compat import nearest
+from kubeling.cluster.compat.envtest import assets, switches
 
 
 @click.command('envtest', cls=Verb)
@@ -39,9 +39,9 @@ def command(parts: tuple[str, ...], kubernetes_version: str | None, folder: Path
             release, source = DEFAULT.release, ''
         variables = assets.write(folder, release, switch, env)
     except BadSetting as e:
-        raise CliError(str(e)) from None
+        raise CommandError(str(e)) from None
     except OSError as e:
-        raise CliError(f'{e.filename}: {e.strerror}') from None
+        raise CommandError(f'{e.filename}: {e.strerror}') from None
     if os.environ.get('USE_EXISTING_CLUSTER', '').lower() == 'true':
         warn('Warning: USE_EXISTING_CLUSTER is set, so envtest starts no API server.')
     warn(f'envtest gets Kubernetes {release}{source}, with {",".join(parts) or "no controllers"}.')

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Unreachable, refusal
 from kcore import imports, tasks
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
-from kctl.errors import CliError, Unreachable, refusal
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
 from kctl.verbs.lib.workloads import pods_of
@@ -51,7 +51,7 @@ CHUNKS_WAITING_MAX = 16
 def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     """Run a command in a container: `exec hello-x -- ls -l`, `exec -it deploy/hello -- sh`."""
     if len(args) < 2:
-        raise CliError('you must specify at least one command for the container')
+        raise CommandError('you must specify at least one command for the container')
     pod = _pod(session, args[0])
     container = valid_container(pod, options['container'] or default_container(pod, quiet=options['quiet']))
     if options['tty'] and not (options['stdin'] and sys.stdin.isatty()):
@@ -99,7 +99,7 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
 async def _check_upgrade(response: aiohttp.ClientResponse) -> None:
     """Raise for a refused upgrade. aiohttp's own error lacks the body, which has the reason."""
     if response.status != 101:
-        raise CliError(f'unable to upgrade connection: {refusal(response.status, await response.read())}')
+        raise CommandError(f'unable to upgrade connection: {refusal(response.status, await response.read())}')
 
 
 async def _talk(ws: aiohttp.ClientWebSocketResponse, options: dict[str, Any]) -> int:
@@ -166,6 +166,6 @@ def _exit_code(status: Obj) -> int:
     causes = (status.get('details') or {}).get('causes') or ()
     code = next((c.get('message') for c in causes if c.get('reason') == 'ExitCode'), None)
     if code is None:
-        raise CliError(str(status.get('message') or 'the command could not be run'))
+        raise CommandError(str(status.get('message') or 'the command could not be run'))
     warn(f'command terminated with exit code {code}')
     return int(code)

@@ -10,8 +10,8 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj, spec_of
-from kctl.errors import CliError
 from kctl.verbs.lib import flags, values, writing
 from kctl.verbs.lib.making import create
 from kctl.verbs.lib.session import Session, Verb, with_session
@@ -40,9 +40,9 @@ def command(session: Session, **options: Any) -> None:
     for target, obj in objects(session, options, read=not options['files']):
         with session.going_on():
             if obj['kind'] not in KINDS:
-                raise CliError(f'cannot expose a {obj["kind"]}')
+                raise CommandError(f'cannot expose a {obj["kind"]}')
             if not (selector := values.pairs(options['pods']) or _selector(obj)):
-                raise CliError(f'cannot expose {target.label}: it selects no pods by labels; --selector names some')
+                raise CommandError(f'cannot expose {target.label}: it selects no pods by labels; --selector names some')
             spec = {'selector': selector, 'ports': _ports(obj, options)}
             spec = values.given(spec | {'type': options['kind'], 'clusterIP': options['cluster_ip']})
             labels = values.pairs(options['labels']) or obj['metadata'].get('labels')
@@ -58,21 +58,21 @@ def _selector(obj: Obj) -> Obj:
     if obj['kind'] == 'Pod':
         return obj['metadata'].get('labels') or {}
     if 'matchExpressions' in selector:
-        raise CliError("couldn't convert expressions to a map-based selector")
+        raise CommandError("couldn't convert expressions to a map-based selector")
     return dict(selector.get('matchLabels', selector))
 
 
 def _ports(obj: Obj, options: dict[str, Any]) -> list[Obj]:
     """The Service's ports: the one asked for, else the containers', each with its declared protocols.
 
-    Raises CliError.
+    Raises CommandError.
     """
     declared: dict[int, list[str]] = {}
     for number, protocol in dict.fromkeys(_declared(obj)):
         declared.setdefault(number, []).append(protocol)
     numbers = list(declared) if options['port'] is None else [options['port']]
     if not numbers and options['cluster_ip'] != 'None':
-        raise CliError("couldn't find port via --port flag or introspection")
+        raise CommandError("couldn't find port via --port flag or introspection")
     target, ports = options['target_port'], []
     for n, number in enumerate(numbers, 1):
         protocols = [options['protocol']] if options['protocol'] else declared.get(number, ['TCP'])

@@ -11,16 +11,16 @@ from functools import partial
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore import imports
 from kcore.contracts.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
 from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.objects import Obj, condition_is, deleting, get_condition, key_of, name_of, status_of
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused
-from kctl.printers import aligned
 from kctl.verbs.lib.session import Flags, Session, Verb, say, with_session
 from kctl.verbs.lib.suggestions import Commands
+from kubeling.text.columns import aligned
+from kubeling.text.durations import seconds
 
 
 @click.group('federation', cls=Commands)
@@ -42,13 +42,13 @@ def join(
 ) -> None:  # fmt: skip
     """Make the cluster of CONTEXT a member. The hub gets full rights in it."""
     with imports.quickly():
-        from kctl.federation import joining  # noqa: PLC0415
+        from kubeling.cluster.federation import joining  # noqa: PLC0415
 
     labels = dict(pair.partition('=')[::2] for pair in pairs)
     if names.labels(labels) or not all('=' in pair for pair in pairs):
-        raise CliError('--label takes a Kubernetes label, such as region=eu')
+        raise CommandError('--label takes a Kubernetes label, such as region=eu')
     if not all(server.startswith('https://') for server in servers):
-        raise CliError('--server takes a URL, such as https://km1:6443')
+        raise CommandError('--server takes a URL, such as https://km1:6443')
     name = name or re.sub(r'[^a-z0-9]+', '-', member.lower()).strip('-').removeprefix('kubeling-')
     other = Session(Flags(member_kubeconfig or session.flags.kubeconfig, member))
     # The kubeconfig of `kctl server` starts with the machine's own balancer. Elsewhere that is another cluster's.
@@ -67,7 +67,7 @@ def join(
 def leave(session: Session, name: str, *, keep: bool, force: bool, timeout: str) -> None:
     """Move a member's share to the others, delete its copies, and remove it."""
     with imports.quickly():
-        from kctl.federation import joining  # noqa: PLC0415
+        from kubeling.cluster.federation import joining  # noqa: PLC0415
 
     _run(partial(joining.leave, name=name, keep=keep, force=force, timeout_s=seconds(timeout)), session)
     say(f'member {name} left' + (f"; run {joining.REVOKE} in it to end the hub's rights" if force else ''))
@@ -87,7 +87,7 @@ def _run(step: Callable[..., Awaitable[None]], *sessions: Session) -> None:
     try:
         asyncio.run(main())
     except ClientError as e:
-        raise CliError(str(e)) from None
+        raise CommandError(str(e)) from None
 
 
 @command.command('status', cls=Verb)
@@ -99,7 +99,7 @@ def status(session: Session) -> None:
     except Refused as e:
         if e.code != 404:
             raise
-        raise CliError('this cluster is not a hub; `kctl federation join CONTEXT` adds its first member') from None
+        raise CommandError('this cluster is not a hub; `kctl federation join CONTEXT` adds its first member') from None
     say(aligned([('MEMBER', 'STATUS', 'NODES', 'SERVER', 'MESSAGE'), *map(_member_row, members)]))
     bindings = session.http.get(BINDINGS.path(session.flags.namespace))['items']
     if rows := [row for binding in bindings for row in _copy_rows(binding)]:

@@ -10,9 +10,9 @@ from urllib.parse import parse_qs, unquote
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.objects import Obj
 from kctl import printers
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags, history, targets
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Selection, Target
@@ -54,7 +54,7 @@ def command(session: Session, **options: Any) -> None:
     else:
         chosen = targets.choose(session, options, bare=True)
     if options['subresource'] and any(isinstance(each, Selection) for each in chosen):
-        raise CliError('subresource cannot be used when bulk resources are specified')
+        raise CommandError('subresource cannot be used when bulk resources are specified')
     if options['watch'] or options['watch_only']:
         return request.watch(chosen)
     return request.tables(chosen) if request.as_table else request.objects(chosen)
@@ -62,9 +62,11 @@ def command(session: Session, **options: Any) -> None:
 
 def _raw(session: Session, options: dict[str, Any]) -> None:
     if options['args'] or options['files']:
-        raise CliError('arguments may not be passed when --raw is specified')
+        raise CommandError('arguments may not be passed when --raw is specified')
     if any(options[flag] for flag in ('watch', 'watch_only', 'selector', 'field_selector', 'output', 'as_of')):
-        raise CliError('--raw may not be specified with other flags that filter the server request or alter the output')
+        raise CommandError(
+            '--raw may not be specified with other flags that filter the server request or alter the output'
+        )
     path, _, query = options['raw'].partition('?')
     for chunk in session.http.stream(unquote(path), parse_qs(query, keep_blank_values=True)):
         click.echo(chunk, nl=False)
@@ -80,7 +82,7 @@ class Getting:
         )
         self.as_table = self.format.name in ('', 'wide')
         if options['show_labels'] and not self.as_table:
-            raise CliError(f'--show-labels option cannot be used with {self.format.name} printer')
+            raise CommandError(f'--show-labels option cannot be used with {self.format.name} printer')
         self.how = {'accept': TABLE} if self.as_table else {}
         self.params = _past(session, options)
         if options['sort_by'] and self.as_table:
@@ -135,9 +137,9 @@ class Getting:
 
     def watch(self, chosen: Sequence[Chosen]) -> None:
         if len(chosen) != 1:
-            raise CliError('you may only specify a single resource type')
+            raise CommandError('you may only specify a single resource type')
         if self.options['sort_by'] or self.options['subresource']:
-            raise CliError('--sort-by and --subresource cannot be used with a watch')
+            raise CommandError('--sort-by and --subresource cannot be used with a watch')
         [what] = chosen
         printer, pages = self._printer(what, several=False), list(self._pages(what))
         for page in () if self.options['watch_only'] else pages:
@@ -168,11 +170,11 @@ def _items(chosen: Chosen, page: Obj) -> list[Obj]:
 
 
 def _past(session: Session, options: dict[str, Any]) -> dict[str, str]:
-    """The parameter for --as-of. Raises CliError."""
+    """The parameter for --as-of. Raises CommandError."""
     if not options['as_of']:
         return {}
     if options['watch'] or options['watch_only']:
-        raise CliError('--as-of cannot be combined with --watch')
+        raise CommandError('--as-of cannot be combined with --watch')
     past = {'asOf': history.moment(options['as_of'])}
     history.ask(session, 'timeline', {'since': '0s'})  # a server without a history would ignore the parameter
     return past

@@ -8,7 +8,7 @@ import sys
 
 import click
 
-from kctl.errors import CliError
+from kclient.blocking.errors import CommandError
 from kctl.manual import pages
 
 
@@ -52,7 +52,7 @@ def _names(root: click.Context) -> list[str]:
 
 
 def _usage(root: click.Context, verbs: tuple[str, ...]) -> str:
-    """What `--help` prints for a command. Raises CliError or click.UsageError."""
+    """What `--help` prints for a command. Raises CommandError or click.UsageError."""
     here = root
     for verb in verbs:
         if not isinstance(here.command, click.Group):
@@ -62,7 +62,7 @@ def _usage(root: click.Context, verbs: tuple[str, ...]) -> str:
         except click.UsageError as error:
             if here is not root:
                 raise
-            raise CliError(f'{error.format_message()} {_topics_like(verb)}') from error
+            raise CommandError(f'{error.format_message()} {_topics_like(verb)}') from error
         assert found is not None, 'an unknown verb is a usage error'
         here = click.Context(found, info_name=name, parent=here)
     return here.get_help()

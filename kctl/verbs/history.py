@@ -7,12 +7,12 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj
-from kctl.errors import CliError
-from kctl.explanations import author, label, local
 from kctl.verbs.lib.history import OUTPUT, STATUS, ask, field_lines, moment, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, choose
+from kubeling.text.explanations import author, label, local
 
 PAGE = 1_000
 
@@ -62,7 +62,9 @@ def _change_lines(changes: list[Obj]) -> Iterator[str]:
 def diff(session: Session, args: tuple[str, ...], **options: Any) -> None:
     """Show what changed in a namespace: `diff --from 10m`, `diff deploy,cm --from 2h --to 1h`."""
     if options['filename'] or not options['start']:
-        raise CliError('`kctl diff --from 10m` compares with the past; to compare with a file, use `kubectl diff -f`')
+        raise CommandError(
+            '`kctl diff --from 10m` compares with the past; to compare with a file, use `kubectl diff -f`'
+        )
     targets = choose(session, {'args': args}, bare=True) if args else []
     names = [t.known.resource.qualified + (f'/{t.name}' if isinstance(t, Target) else '') for t in targets]
     params = {

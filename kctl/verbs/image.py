@@ -12,19 +12,20 @@ from pathlib import Path
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.http import Http
 from kcore import imports
 from kcore.env import RealClock
 from kcore.meta.gvk import checked
 from kcore.meta.objects import Obj
-from kctl.api.http import Http
-from kctl.errors import CliError, Refused, Unreachable
-from kctl.printers import aligned, to_json
+from kctl.printers import to_json
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.suggestions import Commands
 from knode.images.archive import ArchivedImage, open_archive
 from knode.images.reference import parse
 from knode.images.registry.manifests import best
 from knode.node.errors import ImageError, os_text
+from kubeling.text.columns import aligned
 
 ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
 MB = 1_000_000
@@ -72,23 +73,23 @@ def command() -> None:
 def load(session: Session, archive: str, name: str | None, nodes: Sequence[str]) -> int:
     """Load the output of `docker save` or an OCI layout: a file, a directory, or standard input."""
     if archive == '-' and sys.stdin.isatty():
-        raise CliError('name an archive, or pipe one in: docker save app:1 | kctl image load')
+        raise CommandError('name an archive, or pipe one in: docker save app:1 | kctl image load')
     if archive != '-' and not Path(archive).exists() and not archive.endswith(ARCHIVES) and _is_image_name(archive):
-        raise CliError(
+        raise CommandError(
             f'there is no file {archive}; for an image of Docker, run `docker save {archive} | kctl image load`'
         )
     return load_archive(archive, name, nodes_of(session, nodes))
 
 
 def load_archive(archive: str, name: str | None, targets: Sequence[Node]) -> int:
-    """Load the images of an archive, and return the exit code. Raises CliError."""
+    """Load the images of an archive, and return the exit code. Raises CommandError."""
     try:
         with open_archive(sys.stdin.buffer if archive == '-' else Path(archive)) as images:
             return max(_each(targets, partial(_load, platforms)) for platforms in _by_name(images, name))
     except ImageError as e:
-        raise CliError(f'{"standard input" if archive == "-" else archive}: {e}') from None
+        raise CommandError(f'{"standard input" if archive == "-" else archive}: {e}') from None
     except OSError as e:
-        raise CliError(os_text(e)) from None
+        raise CommandError(os_text(e)) from None
 
 
 @command.command(cls=Verb)
@@ -135,7 +136,7 @@ def pull(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
 def rm(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
     """Remove images by name or id. An image that a pod uses is not removed from any node."""
     if not all(images):
-        raise CliError('image name may not be empty')
+        raise CommandError('image name may not be empty')
     targets = nodes_of(session, nodes)
     return max(_remove(image, targets) for image in images)
 
@@ -145,7 +146,7 @@ def nodes_of(session: Session, names: Sequence[str]) -> list[Node]:
     named = [http.get(f'/api/v1/nodes/{checked(name, "node name")}') for name in names]
     found = named or http.get('/api/v1/nodes')['items']
     if not found:
-        raise CliError('the cluster has no nodes')
+        raise CommandError('the cluster has no nodes')
     return [Node(http, n['metadata']['name'], n['status'].get('nodeInfo', {}).get('architecture', '')) for n in found]
 
 

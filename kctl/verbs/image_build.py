@@ -1,4 +1,4 @@
-"""`kctl image build` and `kctl image prune`. The builder is `kctl.builder`. The flags are Docker's."""
+"""`kctl image build` and `kctl image prune`. The builder is `kubeling.build`. The flags are Docker's."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.env import Env
-from kctl.builder import build as builds
-from kctl.builder import contexts, dockerfile, outputs
-from kctl.builder import flags as build_flags
-from kctl.builder.cache import MB
-from kctl.builder.contexts import STANDARD_INPUT
-from kctl.builder.errors import BuildError, DamagedCache, at
-from kctl.builder.flags import Flags
-from kctl.builder.plan import Request, plan
-from kctl.builder.progress import JsonProgress, Progress
-from kctl.errors import CliError
 from kctl.verbs.image import NODES
 from kctl.verbs.image_delivery import Delivery
 from kctl.verbs.lib.flags import FALSE, listed, together
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from kubeling.build import build as builds
+from kubeling.build import contexts, dockerfile, outputs
+from kubeling.build import flags as build_flags
+from kubeling.build.cache import MB
+from kubeling.build.contexts import STANDARD_INPUT
+from kubeling.build.errors import BuildError, DamagedCache, at
+from kubeling.build.flags import Flags
+from kubeling.build.plan import Request, plan
+from kubeling.build.progress import JsonProgress, Progress
 
 ATTEMPTS_MAX = 5
 """How often a build begins, if it keeps finding damage in the cache."""
@@ -118,7 +118,7 @@ def build(session: Session, directory: str, flags: Flags) -> int:
         with at(0):
             return command.run(directory)
     except BuildError as e:
-        raise CliError(command.explain(e)) from None
+        raise CommandError(command.explain(e)) from None
 
 
 @click.command('prune', cls=Verb)

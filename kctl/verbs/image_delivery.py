@@ -12,26 +12,26 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
+from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore.contracts import registry
 from kcore.env import Env
-from kctl.builder import images, outputs
-from kctl.builder.build import Builder
-from kctl.builder.cache import Cache
-from kctl.builder.errors import BuildError
-from kctl.builder.flags import Flags
-from kctl.builder.images import Image
-from kctl.builder.outputs import Output
-from kctl.builder.progress import Progress
-from kctl.errors import CliError, Refused, Unreachable
 from kctl.verbs.image import Node, load_images, nodes_of
 from kctl.verbs.lib.session import Session
 from knode.images.reference import Reference, parse
 from knode.images.registry.manifests import digest_of
 from knode.node.errors import os_text
+from kubeling.build import images, outputs
+from kubeling.build.build import Builder
+from kubeling.build.cache import Cache
+from kubeling.build.errors import BuildError
+from kubeling.build.flags import Flags
+from kubeling.build.images import Image
+from kubeling.build.outputs import Output
+from kubeling.build.progress import Progress
 
 
 class Delivery:
-    """The destinations of an image. All of them are checked before the build. Methods raise CliError, OSError."""
+    """The destinations of an image. All of them are checked before the build. Methods raise CommandError, OSError."""
 
     def __init__(self, session: Session, flags: Flags, wanted: Sequence[Output], progress: Progress) -> None:
         self._flags = flags
@@ -157,17 +157,17 @@ def _naming(path: str) -> Iterator[None]:
     except BrokenPipeError:
         raise
     except OSError as e:
-        raise CliError(f'{path} cannot be written: {os_text(OSError(e.errno, e.strerror))}') from e
+        raise CommandError(f'{path} cannot be written: {os_text(OSError(e.errno, e.strerror))}') from e
     except BuildError as e:
         if type(e) is not BuildError:
             raise
-        raise CliError(f'{path} cannot be written: {e}') from e
+        raise CommandError(f'{path} cannot be written: {e}') from e
 
 
 @contextmanager
 def _opened(path: str, env: Env) -> Iterator[IO[bytes]]:
     """A stream to a destination. A file replaces an earlier one only when it is finished, and keeps its mode."""
-    from kctl.backup.file import new_file  # noqa: PLC0415 — a build that writes no file needs none of its imports
+    from kubeling.cluster.archives.backup.file import new_file  # noqa: PLC0415 — a build that writes no file needs none of its imports
 
     if path == outputs.STANDARD_OUTPUT:
         with os.fdopen(os.dup(1), 'wb') as out:

@@ -15,20 +15,21 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore import __version__, goyaml, imports
 from kcore.env import Env
-from kctl import durations, files
-from kctl.errors import CliError
-from kctl.kind import clusters, images, kubeconfig
-from kctl.local import launchers, nearest
-from kctl.local.images import image_options, registry_options
-from kctl.local.layout import ClusterError, Layout
 from kctl.verbs import image as image_verbs
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
 from kctl.verbs.lib.session import Flags, Session, Verb, say
 from kctl.verbs.lib.suggestions import Commands
 from knode.node.errors import ImageError
+from kubeling import files
+from kubeling.cluster.compat import launchers, nearest
+from kubeling.cluster.compat.kind import clusters, images, kubeconfig
+from kubeling.cluster.settings.images import image_options, registry_options
+from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.text import durations
 
 VERSION = '0.33.0'
 """The release of kind whose commands these are. Scripts compare it."""
@@ -69,7 +70,7 @@ NODES = click.option('--nodes', multiple=True, callback=flags.listed, help='Only
 
 def _refuse_internal(_ctx: click.Context, _option: click.Parameter, given: bool) -> None:
     if given:
-        raise CliError("--internal names an address in Docker's network, and these clusters have none")
+        raise CommandError("--internal names an address in Docker's network, and these clusters have none")
 
 
 INTERNAL = click.option('--internal', is_flag=True, hidden=True, expose_value=False, callback=_refuse_internal)
@@ -97,7 +98,7 @@ class _Group(Commands):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[0] in ('build', 'completion'):
-            raise CliError(f"Kubeling's kind has no command `{args[0]}`; see `kctl help from-kind`")
+            raise CommandError(f"Kubeling's kind has no command `{args[0]}`; see `kctl help from-kind`")
         return super().resolve_command(ctx, args)
 
 
@@ -141,10 +142,10 @@ def version() -> None:
 def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, retain: bool, **given: Any) -> None:
     """Create a cluster with private addresses, and select its context."""
     with imports.quickly():
-        from kctl.kind import config, plan  # noqa: PLC0415 — the other commands start sooner without these
-        from kctl.kind import create as creation  # noqa: PLC0415
-        from kctl.local.processes import in_a_fork  # noqa: PLC0415
-        from kctl.local.progress import Progress  # noqa: PLC0415
+        from kubeling.cluster.compat.kind import config, plan  # noqa: PLC0415 — the other commands start sooner without these
+        from kubeling.cluster.compat.kind import create as creation  # noqa: PLC0415
+        from kubeling.cluster.directory.processes import in_a_fork  # noqa: PLC0415
+        from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
     env = Env.real()
     require_outside()
@@ -172,8 +173,8 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
 
 def _user_defaults(env: Env) -> dict[str, Any]:
     """The options of `kctl cluster up` after the user's own defaults, such as a registry mirror."""
-    from kctl.local import configfile  # noqa: PLC0415
     from kctl.verbs.cluster import up  # noqa: PLC0415
+    from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
     ctx = up.make_context('up', [])
     return ctx.params | configfile.user_defaults(ctx, ctx.params, env)
@@ -201,7 +202,7 @@ def delete_clusters(names: Sequence[str], file: str, *, all_: bool) -> None:
     """Delete several clusters."""
     env = Env.real()
     if not (names or all_):
-        raise CliError('no cluster names provided')
+        raise CommandError('no cluster names provided')
     for name in (names := clusters.names(env) if all_ else names):
         _delete(name, file, env)
     _remark(f'Deleted clusters: {_quoted(names)}')
@@ -286,7 +287,7 @@ def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_verbs.Node]
         try:
             yield image_verbs.nodes_of(session, nodes)
         except ImageError as e:
-            raise CliError(str(e)) from None
+            raise CommandError(str(e)) from None
 
 
 @load.command('image-archive')
@@ -311,7 +312,7 @@ def load_images(names: Sequence[str], name: str, nodes: Sequence[str]) -> None:
 
 def _load_image(image: str, nodes: Sequence[image_verbs.Node]) -> int:
     with imports.quickly():
-        from kctl.builder.images import built  # noqa: PLC0415 — only this command reads the builder's cache
+        from kubeling.build.images import built  # noqa: PLC0415 — only this command reads the builder's cache
 
     with built(image) as ours:
         if engine := images.engine_with(image):
@@ -321,5 +322,5 @@ def _load_image(image: str, nodes: Sequence[image_verbs.Node]) -> int:
                 images.save(engine, image, archive := Path(folder) / 'image.tar')
                 return image_verbs.load_archive(str(archive), image, nodes)  # Podman has named it localhost/…
         if ours is None:
-            raise CliError(f'image: "{image}" not present locally: not in Docker, Podman or `kctl image build`')
+            raise CommandError(f'image: "{image}" not present locally: not in Docker, Podman or `kctl image build`')
         return image_verbs.load_images([ours], nodes)

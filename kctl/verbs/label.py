@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta import names
 from kcore.meta.objects import Obj
-from kctl.errors import CliError
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, objects
@@ -50,9 +50,9 @@ def annotate(session: Session, **options: Any) -> None:
 def _change(session: Session, options: dict[str, Any], noun: str, writer: writing.Writer) -> None:
     args, changes = _split(options['args'], noun)
     if not args and not options['files']:
-        raise CliError('one or more resources must be specified as <resource> <name> or <resource>/<name>')
+        raise CommandError('one or more resources must be specified as <resource> <name> or <resource>/<name>')
     if not changes and not options['list_']:
-        raise CliError(f'at least one {noun} update is required')
+        raise CommandError(f'at least one {noun} update is required')
     found = objects(session, {**options, 'args': args})
     for target, obj in found:
         with session.going_on():
@@ -72,23 +72,23 @@ def _change(session: Session, options: dict[str, Any], noun: str, writer: writin
 
 
 def _split(args: Sequence[str], noun: str) -> tuple[list[str], Changes]:
-    """Split the arguments into those that name objects, and the changes. Raises CliError."""
+    """Split the arguments into those that name objects, and the changes. Raises CommandError."""
     what: list[str] = []
     changes: Changes = {}
     for arg in args:
         key, equals, text = arg.partition('=')
         if not (key and equals) and not (arg.endswith('-') and arg != '-'):
             if changes:
-                raise CliError(f'all resources must be specified before {noun} changes: {arg}')
+                raise CommandError(f'all resources must be specified before {noun} changes: {arg}')
             what.append(arg)
             continue
         key, value = (key, text) if equals else (arg[:-1], None)
         if key in changes and (changes[key] is None) != (value is None):
-            raise CliError(f'can not both modify and remove a {noun} in the same command')
+            raise CommandError(f'can not both modify and remove a {noun} in the same command')
         if noun == 'label' and '=' in text:
-            raise CliError(f'invalid label spec: {arg}')
+            raise CommandError(f'invalid label spec: {arg}')
         if noun == 'label' and (complaints := names.label_value(text)):
-            raise CliError(f'invalid label value: "{arg}": {";".join(complaints)}')
+            raise CommandError(f'invalid label value: "{arg}": {";".join(complaints)}')
         changes[key] = value
     return what, changes
 
@@ -96,7 +96,7 @@ def _split(args: Sequence[str], noun: str) -> tuple[list[str], Changes]:
 def _refuse_overwriting(present: Obj, needed: Changes, noun: str) -> None:
     for key in (key for key, value in needed.items() if value is not None and key in present):
         taken = f"'{key}' already has a value ({present[key]})"
-        raise CliError(
+        raise CommandError(
             f'{taken}, and --overwrite is false'
             if noun == 'label'
             else f'--overwrite is false but found the following declared annotation(s): {taken}'

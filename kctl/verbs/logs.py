@@ -12,17 +12,17 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore.env import RealClock
 from kcore.logql.model import LEVELS, LINES_MAX, NO_ANSWER, SECOND, format_nano, nanoseconds
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.logsearch import Line, LogSearch, matchers_of, matching, query_of
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, named
 from kctl.verbs.lib.workloads import JOB_NAME, jobs_of, pods_of, selector_of
+from kubeling.text.durations import seconds
 
 STREAMS_MAX = 5
 """Logs followed at once unless --max-log-requests says otherwise; more is an error."""
@@ -82,7 +82,7 @@ def command(session: Session, **options: Any) -> int:
     pods = _pods(session, options)
     sources = [(pod, container) for pod in pods for container in _containers(pod, options, len(pods))]
     if options['follow'] and len(sources) > options['max_log_requests']:
-        raise CliError(
+        raise CommandError(
             f'you are attempting to follow {len(sources)} log streams, but maximum allowed concurrency is '
             f'{options["max_log_requests"]}, use --max-log-requests to increase the limit'
         )
@@ -109,18 +109,18 @@ def _check(options: dict[str, Any]) -> None:
         'at most one of `sinceTime` or `sinceSeconds` may be specified': options['since'] and options['since_time'],
     }
     if problem := next((text for text, found in problems.items() if found), ''):
-        raise CliError(problem)
+        raise CommandError(problem)
     _period(options)
     if len(args) == 2:
         options['container'] = args[1]
     if options['all_containers'] and options['container']:
-        raise CliError(f'--all-containers=true should not be specified with container name {options["container"]}')
+        raise CommandError(f'--all-containers=true should not be specified with container name {options["container"]}')
 
 
 def _refuse(options: dict[str, Any], names: Sequence[str], why: str) -> None:
     for name in names:
         if options[name]:
-            raise CliError(f'--{name.replace("_", "-")} {why}')
+            raise CommandError(f'--{name.replace("_", "-")} {why}')
 
 
 def _search(session: Session, options: dict[str, Any]) -> int:
@@ -159,9 +159,9 @@ def _searched(session: Session, options: dict[str, Any]) -> tuple[str, str, list
     args: list[str] = [*options['args'], '', '']
     target, container, *more = args
     if any(more):
-        raise CliError('expected at most POD or TYPE/NAME, and CONTAINER, as arguments')
+        raise CommandError('expected at most POD or TYPE/NAME, and CONTAINER, as arguments')
     if target and options['selector']:
-        raise CliError('only a selector (-l) or a POD name is allowed')
+        raise CommandError('only a selector (-l) or a POD name is allowed')
     kind, _, name = target.rpartition('/')
     if not kind or session.catalog.find(kind).resource == PODS:
         return name, container or options['container'], matchers_of(options['selector'])
@@ -197,16 +197,16 @@ def _period(options: dict[str, Any]) -> dict[str, str]:
             if options[flag]:
                 times[param] = nanoseconds(parse_time(options[flag]))
         except ValueError as e:
-            raise CliError(f'--{flag.replace("_", "-")}: {e}') from None
+            raise CommandError(f'--{flag.replace("_", "-")}: {e}') from None
     return {param: str(max(0, time)) for param, time in times.items()}
 
 
 def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
-    """The pods that the command line selects. Raises CliError, Refused."""
+    """The pods that the command line selects. Raises CommandError, Refused."""
     args: Sequence[str] = options['args']
     if options['selector']:
         if args:
-            raise CliError('only a selector (-l) or a POD name is allowed')
+            raise CommandError('only a selector (-l) or a POD name is allowed')
         pods = session.items(session.catalog.find('pods'), labels=options['selector'])
         if not pods:
             warn(f'No resources found in {session.namespace} namespace.')
@@ -217,7 +217,7 @@ def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
         except Refused as e:
             if e.code != 404:
                 raise
-            raise CliError(f'error from server (NotFound): {e} in namespace "{session.namespace}"') from None
+            raise CommandError(f'error from server (NotFound): {e} in namespace "{session.namespace}"') from None
     target = named(session, args[:1])[0]
     obj = session.http.get(target.path)
     if target.known.resource == PODS:
@@ -246,9 +246,11 @@ def default_container(pod: Obj, *, quiet: bool) -> str:
 
 
 def valid_container(pod: Obj, name: str) -> str:
-    """Return `name` if the pod has such a container, or raise CliError."""
+    """Return `name` if the pod has such a container, or raise CommandError."""
     if name not in (names := _container_names(pod)):
-        raise CliError(f'container {name} is not valid for pod {pod["metadata"]["name"]} out of: {", ".join(names)}')
+        raise CommandError(
+            f'container {name} is not valid for pod {pod["metadata"]["name"]} out of: {", ".join(names)}'
+        )
     return name
 
 

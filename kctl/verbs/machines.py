@@ -11,11 +11,11 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.durations import seconds
-from kctl.local.release import release_options, take_wish
 from kctl.verbs.lib.clusters import DATA_DIR, PLAIN_DATA_DIR, meant_data, one_line_errors
 from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
 from kctl.verbs.lib.suggestions import Commands
+from kubeling.cluster.release import release_options, take_wish
+from kubeling.text.durations import seconds
 
 
 @click.group('machines', cls=Commands, invoke_without_command=True, subcommand_metavar='[remove NAME]')
@@ -26,7 +26,7 @@ from kctl.verbs.lib.suggestions import Commands
 def command(ctx: click.Context, data_dir: Path, output: str | None) -> None:
     """Show the machines of the cluster, its leaders, and what may fail now. Run it on a server."""
     with imports.quickly():
-        from kctl.machines.report import show  # noqa: PLC0415
+        from kubeling.cluster.machines.report import show  # noqa: PLC0415
 
     env = Env.real()
     if ctx.invoked_subcommand:
@@ -46,7 +46,7 @@ def command(ctx: click.Context, data_dir: Path, output: str | None) -> None:
 def remove(name: str, data_dir: Path, timeout: str, *, force: bool) -> None:
     """Drain a machine, take it out of the cluster and revoke its certificates."""
     with imports.quickly():
-        from kctl.machines import removal  # noqa: PLC0415
+        from kubeling.cluster.machines import removal  # noqa: PLC0415
 
     env = Env.real()
     layout = machine_in(data_dir, env, server=True)

@@ -7,13 +7,13 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore import goyaml
-from kctl.errors import CliError
-from kctl.files import read
 from kctl.printers import without_managed_fields
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import fetch, objects
+from kubeling.files import read
 
 
 @click.command('patch', cls=Verb)
@@ -29,11 +29,11 @@ from kctl.verbs.lib.targets import fetch, objects
 def command(session: Session, text: str | None, patch_file: str | None, kind: str, **options: Any) -> None:
     """Patch an object: `patch deploy hello -p '{"spec":{"paused":true}}'`."""
     if text and patch_file:
-        raise CliError('cannot specify --patch and --patch-file together')
+        raise CommandError('cannot specify --patch and --patch-file together')
     if not (text or patch_file):
-        raise CliError('must specify --patch or --patch-file containing the contents of the patch')
+        raise CommandError('must specify --patch or --patch-file containing the contents of the patch')
     if kind not in ('json', 'merge', 'strategic'):
-        raise CliError(f'--type must be one of [json merge strategic], not "{kind}"')
+        raise CommandError(f'--type must be one of [json merge strategic], not "{kind}"')
     patch, below = _parse(text or read(Path(patch_file or '')), patch_file or '--patch'), options['subresource']
     writer = writing.Writer(session, options, 'kctl-patch')
     for target, _ in objects(session, options, read=False):
@@ -48,7 +48,7 @@ def _parse(text: str | bytes, source: str) -> Any:
     try:
         patch = goyaml.load(text)
     except goyaml.ERRORS as e:
-        raise CliError(f'unable to parse the patch: {goyaml.complaint(e, source)}') from None
+        raise CommandError(f'unable to parse the patch: {goyaml.complaint(e, source)}') from None
     if not isinstance(patch, dict | list):
-        raise CliError('unable to parse the patch: an object or a list is expected')
+        raise CommandError('unable to parse the patch: an object or a list is expected')
     return patch

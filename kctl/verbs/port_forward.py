@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, status_of
-from kctl.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named
 
 if TYPE_CHECKING:
-    from kctl.api.tunnel import Tunnel
+    from kctl.verbs.lib.tunnel import Tunnel
 
 READ_BYTES = 32 * 1024
 
@@ -41,7 +41,7 @@ def command(session: Session, target: str, ports: tuple[str, ...], address: str)
     """Forward local ports: `port-forward hello-x 8080:80`, `port-forward deploy/hello :http`."""
     pod, service = _pod(session, target)
     if (phase := status_of(pod).get('phase')) != 'Running':
-        raise CliError(f'unable to forward port because pod is not running. Current status={phase}')
+        raise CommandError(f'unable to forward port because pod is not running. Current status={phase}')
     forwards = [parse(text, pod, service) for text in ports]
     meta = pod['metadata']
     path = PODS.path(meta['namespace'], meta['name'], 'portforward')
@@ -53,7 +53,7 @@ def command(session: Session, target: str, ports: tuple[str, ...], address: str)
 
 
 def _pod(session: Session, text: str) -> tuple[Obj, Obj | None]:
-    """The pod, and the Service that was named if one was. Raises CliError, Refused."""
+    """The pod, and the Service that was named if one was. Raises CommandError, Refused."""
     from kctl.verbs.lib.workloads import pods_of  # noqa: PLC0415 — a pod needs none of it
 
     target = named(session, [text], default_kind='pods')[0]
@@ -64,21 +64,21 @@ def _pod(session: Session, text: str) -> tuple[Obj, Obj | None]:
 
 
 def parse(text: str, pod: Obj, service: Obj | None = None) -> Forward:
-    """Parse `8080:80`, `80` or `:http`. For a Service, the ports are its own. Raises CliError."""
+    """Parse `8080:80`, `80` or `:http`. For a Service, the ports are its own. Raises CommandError."""
     local, colon, remote = text.partition(':')
     remote = remote if colon else local
     number = _service_port(service, remote) if service else remote
     port = int(number) if number.isdecimal() else _container_port(pod, number)
     here = (local or '0') if colon else text if text.isdecimal() else str(port)
     if not here.isdecimal() or not 0 <= int(here) <= 65535 or not 1 <= port <= 65535:
-        raise CliError(f'error parsing port {text!r}')
+        raise CommandError(f'error parsing port {text!r}')
     return Forward(int(here), port)
 
 
 def _service_port(service: Obj, text: str) -> str:
     found = next((p for p in service['spec'].get('ports') or () if text in {str(p['port']), p.get('name')}), None)
     if found is None:
-        raise CliError(f'Service {service["metadata"]["name"]} does not have a service port {text}')
+        raise CommandError(f'Service {service["metadata"]["name"]} does not have a service port {text}')
     return str(found.get('targetPort') or found['port'])
 
 
@@ -87,12 +87,12 @@ def _container_port(pod: Obj, name: str) -> int:
     ports = [p for c in containers for p in c.get('ports') or ()]
     found = next((p['containerPort'] for p in ports if p.get('name') == name), None)
     if found is None:
-        raise CliError(f'Pod {pod["metadata"]["name"]!r} does not have a named port {name!r}')
+        raise CommandError(f'Pod {pod["metadata"]["name"]!r} does not have a named port {name!r}')
     return int(found)
 
 
 async def _run(session: Session, path: str, forwards: list[Forward], addresses: list[str]) -> int:
-    from kctl.api.tunnel import Tunnel  # noqa: PLC0415 — asyncio's TLS is half of this verb's start
+    from kctl.verbs.lib.tunnel import Tunnel  # noqa: PLC0415 — asyncio's TLS is half of this verb's start
 
     tunnel = await Tunnel.open(session.config, session.http.server, session.http.headers, path)
     servers = [await _listen(tunnel, f, a) for f in forwards for a in addresses]
@@ -113,7 +113,7 @@ async def _listen(tunnel: Tunnel, forward: Forward, address: str) -> asyncio.Ser
     try:
         server = await asyncio.start_server(serve, address, forward.local)
     except OSError as e:
-        raise CliError(f'unable to listen on port {forward.local}: {e.strerror or e}') from None
+        raise CommandError(f'unable to listen on port {forward.local}: {e.strerror or e}') from None
     port = server.sockets[0].getsockname()[1]
     shown = f'[{address}]' if ':' in address else address
     say(f'Forwarding from {shown}:{port} -> {forward.remote}')

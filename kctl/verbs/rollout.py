@@ -7,16 +7,16 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.env import Env
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time
-from kctl.durations import seconds
-from kctl.errors import CliError
 from kctl.verbs.lib import flags, rollouts, writing
 from kctl.verbs.lib.describers.page import tabulate
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import states
+from kubeling.text.durations import seconds
 
 _chosen: Callable[[Any], Any] = flags.together(flags.ARGS, flags.FILES, flags.SELECTOR)
 
@@ -46,14 +46,14 @@ def status(session: Session, watch: bool, timeout: str, revision: int, **options
         said = ''
         for obj in states(session, target, limit):
             if obj is None:
-                raise CliError('object has been deleted')
+                raise CommandError('object has been deleted')
             text, done = rollouts.progress(obj, revision)
             if text != said:
                 say(said := text)
             if done or not watch:
                 break
         else:
-            raise CliError('timed out waiting for the condition')
+            raise CommandError('timed out waiting for the condition')
 
 
 @command.command('restart', cls=Verb)
@@ -110,7 +110,7 @@ def _patch_all(session: Session, options: dict[str, Any], change: Callable[[Obj]
     for target, obj in _workloads(session, options):
         with session.going_on():
             if isinstance(spec := change(obj), str):
-                raise CliError(f'{target.known.resource.qualified} "{target.name}" {spec}')
+                raise CommandError(f'{target.known.resource.qualified} "{target.name}" {spec}')
             writer.report(writer.patch(target.path, 'strategic', {'spec': spec}, obj), done)
 
 
@@ -130,7 +130,7 @@ def history(session: Session, revision: int, **options: Any) -> None:
         elif revision in found:
             say(f'{target.label} with revision #{revision}\n{rollouts.described(found[revision], with_cause=True)}')
         else:
-            raise CliError('unable to find the specified revision')
+            raise CommandError('unable to find the specified revision')
 
 
 @command.command('undo', cls=Verb)
@@ -146,14 +146,14 @@ def undo(session: Session, to_revision: int, **options: Any) -> None:
         with session.going_on():
             found = rollouts.revisions(session, obj)
             if not to_revision and len(found) < 2:
-                raise CliError(f'no rollout history found for {obj["kind"].lower()} "{target.name}"')
+                raise CommandError(f'no rollout history found for {obj["kind"].lower()} "{target.name}"')
             if (number := to_revision or sorted(found)[-2]) not in found:
-                raise CliError(f'unable to find specified revision {number} in history')
+                raise CommandError(f'unable to find specified revision {number} in history')
             if writer.offline:
                 writer.report(obj, rollouts.described(found[number]))
             elif spec_of(obj).get('paused'):
                 advice = "resume it first with 'kctl rollout resume' and try again"
-                raise CliError(f'you cannot rollback a paused deployment; {advice}')
+                raise CommandError(f'you cannot rollback a paused deployment; {advice}')
             elif change := rollouts.way_back(obj, found[number]):
                 writer.report(writer.patch(target.path, *change, obj), 'rolled back')
             else:

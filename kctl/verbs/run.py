@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from kctl.errors import CliError
+from kclient.blocking.errors import CommandError
 from kctl.verbs.lib import makers, writing
 from kctl.verbs.lib.making import create
 from kctl.verbs.lib.session import Session, Verb, with_session
@@ -37,9 +37,9 @@ from kctl.verbs.lib.session import Session, Verb, with_session
 def command(session: Session, name: str, args: tuple[str, ...], **options: Any) -> None:
     """Run an image in a pod: `run web --image=nginx`, `run job --image=busybox --restart=Never -- date`."""
     if any(options[flag] for flag in ('stdin', 'tty', 'attach', 'rm')):
-        raise CliError(
+        raise CommandError(
             '`run` with -i, -t, --attach or --rm is for kubectl; `kctl logs -f` and `kctl exec -it` follow a pod'
         )
     if not options['image']:
-        raise CliError('--image is required')
+        raise CommandError('--image is required')
     create(session, writing.Writer(session, options, 'kctl-run'), makers.pod(name, args, options))

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta.objects import spec_of
-from kctl.errors import CliError
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import objects
@@ -26,11 +26,11 @@ from kctl.verbs.lib.targets import objects
 def command(session: Session, replicas: int, current_replicas: int, **options: Any) -> None:
     """Set a new size: `scale deployment hello --replicas=3`."""
     if replicas < 0:
-        raise CliError('The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0')
+        raise CommandError('The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0')
     writer, change = writing.Writer(session, options), {'spec': {'replicas': replicas}}
     found = objects(session, options, read=not options['files'])
     if not found and not session.failures:
-        raise CliError('no objects passed to scale')
+        raise CommandError('no objects passed to scale')
     for target, obj in found:
         path = f'{target.path}/scale'
         if current_replicas < 0:
@@ -38,6 +38,6 @@ def command(session: Session, replicas: int, current_replicas: int, **options: A
         else:
             scale = session.http.get(path)
             if (present := spec_of(scale).get('replicas', 0)) != current_replicas:
-                raise CliError(f'Expected replicas to be {current_replicas}, was {present}')
+                raise CommandError(f'Expected replicas to be {current_replicas}, was {present}')
             writer.send('PUT', path, scale | change)
         writer.report({**obj, 'spec': spec_of(obj) | change['spec']}, 'scaled')

@@ -9,11 +9,6 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.backups.options import backup_options
-from kctl.local.images import image_options
-from kctl.local.layout import PORT_BASE_MAX
-from kctl.local.network import network_options
-from kctl.local.release import release_options, take_wish
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
 from kctl.verbs.lib.clusters import (
     COMPONENT_PODS,
@@ -26,6 +21,11 @@ from kctl.verbs.lib.clusters import (
 )
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand
 from kctl.verbs.lib.suggestions import Commands
+from kubeling.cluster.release import release_options, take_wish
+from kubeling.cluster.settings.backups import backup_options
+from kubeling.cluster.settings.images import image_options
+from kubeling.cluster.settings.layout import PORT_BASE_MAX
+from kubeling.cluster.settings.network import network_options
 
 
 @click.group('server', cls=Commands, invoke_without_command=True, subcommand_metavar='[install]')
@@ -93,8 +93,8 @@ def command(
     if not join and (token_file or ctx.get_parameter_source('token') is click.core.ParameterSource.COMMANDLINE):
         raise click.UsageError('a token needs --join URL')
     with imports.quickly():
-        from kctl.machines import launch  # noqa: PLC0415
-        from kctl.machines.settings import Options  # noqa: PLC0415
+        from kubeling.cluster.machines import launch  # noqa: PLC0415
+        from kubeling.cluster.machines.settings import Options  # noqa: PLC0415
 
     env = Env.real()
     urls = tuple(url(text, '--join') for text in (join or '').split(',') if text)

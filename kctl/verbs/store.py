@@ -10,9 +10,9 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.layout import ClusterError, join
 from kctl.verbs.lib.clusters import DATA_DIR, SHOWN_DATA_DIR, loaded, one_line_errors
 from kctl.verbs.lib.suggestions import Commands
+from kubeling.cluster.settings.layout import ClusterError, join
 
 BUILTIN = 'builtin'
 
@@ -28,8 +28,8 @@ def command() -> None:
 def status(data_dir: Path) -> None:
     """Show which store the cluster uses, and the members of an etcd."""
     with imports.quickly():
-        from kctl.local import external_store  # noqa: PLC0415
-        from kctl.machines.plan import require_server  # noqa: PLC0415
+        from kubeling.cluster import external_store  # noqa: PLC0415
+        from kubeling.cluster.machines.plan import require_server  # noqa: PLC0415
 
     env = Env.real()
     require_server(layout := loaded(data_dir, env))
@@ -45,8 +45,8 @@ def status(data_dir: Path) -> None:
 def variables(data_dir: Path, member: int) -> None:
     """Print the variables that point etcdctl at the built-in store: eval "$(kctl store env)"."""
     with imports.quickly():
-        from kctl.local import external_store  # noqa: PLC0415
-        from kctl.machines.plan import plan_of, require_server  # noqa: PLC0415
+        from kubeling.cluster import external_store  # noqa: PLC0415
+        from kubeling.cluster.machines.plan import plan_of, require_server  # noqa: PLC0415
 
     env = Env.real()
     require_server(layout := loaded(data_dir, env))
@@ -67,10 +67,10 @@ def variables(data_dir: Path, member: int) -> None:
 def move(data_dir: Path, to: str) -> None:
     """Copy all objects to another store, compare them, and switch. The API pauses; pods keep running."""
     with imports.quickly():
-        from kctl.local import external_store  # noqa: PLC0415
-        from kctl.local.lock import exclusive  # noqa: PLC0415
-        from kctl.machines.plan import require_server  # noqa: PLC0415
-        from kctl.store.move import Move, destination  # noqa: PLC0415
+        from kubeling.cluster import external_store  # noqa: PLC0415
+        from kubeling.cluster.archives.store.move import Move, destination  # noqa: PLC0415
+        from kubeling.cluster.directory.lock import exclusive  # noqa: PLC0415
+        from kubeling.cluster.machines.plan import require_server  # noqa: PLC0415
 
     if to != BUILTIN and not to.startswith(external_store.SCHEME):
         raise ClusterError(f'--to must be "{BUILTIN}" or begin with {external_store.SCHEME}.')

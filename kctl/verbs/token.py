@@ -7,11 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kcore import imports
-from kcore.contracts.clusterdns import NAMESPACE, SERVICE
-from kcore.contracts.jointoken import SIGNATURE, JoinToken
-from kcore.env import Env
-from kctl.api.jointokens import (
+from kclient.blocking.errors import CommandError
+from kclient.blocking.jointokens import (
     ALPHABET,
     PUBLIC,
     ROSTER_ENTRY,
@@ -23,15 +20,18 @@ from kctl.api.jointokens import (
     publish,
     token_secrets,
 )
-from kctl.durations import seconds
-from kctl.errors import CliError
-from kctl.local.layout import Layout
-from kctl.printers import aligned
+from kcore import imports
+from kcore.contracts.clusterdns import NAMESPACE, SERVICE
+from kcore.contracts.jointoken import SIGNATURE, JoinToken
+from kcore.env import Env
 from kctl.verbs.lib.clusters import one_line_errors
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.suggestions import Commands
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
+from kubeling.cluster.settings.layout import Layout
+from kubeling.text.columns import aligned
+from kubeling.text.durations import seconds
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -59,15 +59,15 @@ def create(session: Session, role: str, ttl: str | None, description: str, *, jo
     infos = session.http.get(PUBLIC, {'fieldSelector': 'metadata.name=cluster-info'}).get('items') or [{}]
     if ROSTER_ENTRY in (data := infos[0].get('data') or {}):
         with imports.quickly():
-            from kctl.machines import tokens  # noqa: PLC0415
             from knode.agent.discovery import servers_of  # noqa: PLC0415
+            from kubeling.cluster.machines import tokens  # noqa: PLC0415
 
         made = asyncio.run(tokens.create_as(session.config, lasts_s, description, server=role == 'server'))
         urls = ','.join(servers_of(data['kubeconfig']))
         say(f'{tokens.join_command(urls, made)} --token {made.text}' if join else made.text)
         return
     if role == 'server':
-        raise CliError('servers can join only a cluster that was started by `kctl server`')
+        raise CommandError('servers can join only a cluster that was started by `kctl server`')
     token, secret = new_token(lasts_s, description)
     publish(session.http)
     create_once(session.http, SECRETS, secret)
@@ -85,7 +85,7 @@ def _gets_signed(session: Session, token: JoinToken) -> bool:
 
 def join_command(session: Session, token: str) -> str:
     """The `kctl agent` command for a token. It includes the cluster's name server and its private network."""
-    from kctl.local.clusters import data_of  # noqa: PLC0415 — loads psutil
+    from kubeling.cluster.directory.clusters import data_of  # noqa: PLC0415 — loads psutil
 
     found = f'kctl agent --server {",".join(session.config.servers)} --token {token}'
     data = data_of(session.flags.files(), session.flags.context, env := Env.real())
@@ -114,7 +114,7 @@ def delete(session: Session, tokens: Sequence[str]) -> None:
     numbers = [token.partition('.')[0] for token in tokens]
     for number in numbers:
         if not number or not set(number) <= set(ALPHABET):
-            raise CliError(f'{number!r} is not the id of a token; `kctl token list` shows them')
+            raise CommandError(f'{number!r} is not the id of a token; `kctl token list` shows them')
     for number in numbers:
         session.http.call('DELETE', f'{SECRETS}/bootstrap-token-{number}')
         say(f'token {number} deleted')

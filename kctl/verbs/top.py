@@ -10,11 +10,11 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, status_of
-from kctl.errors import CliError, Refused
-from kctl.printers import aligned
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
+from kubeling.text.columns import aligned
 
 Use = Mapping[str, int]
 
@@ -99,16 +99,16 @@ def _pod_rows(item: Obj, use: Use, *, split: bool) -> list[list[str]]:
 
 
 def _ask(session: Session, path: str, name: str, selector: str) -> list[Obj]:
-    """Fetch metrics from metrics.k8s.io. Raises CliError, Refused."""
+    """Fetch metrics from metrics.k8s.io. Raises CommandError, Refused."""
     if name and selector:
-        raise CliError('only one of NAME or selector can be provided')
+        raise CommandError('only one of NAME or selector can be provided')
     try:
         if name:
             return [session.http.get(f'{path}/{name}')]
         found: list[Obj] = session.http.get(path, {'labelSelector': selector}).get('items') or []
     except Refused as e:
         if e.code == 404 and not name:
-            raise CliError('Metrics API not available') from None
+            raise CommandError('Metrics API not available') from None
         raise
     return found
 

@@ -6,8 +6,8 @@ import platform
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore import KUBERNETES, __version__
-from kctl.errors import CliError
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
 
@@ -18,7 +18,7 @@ from kctl.verbs.lib.session import Session, Verb, say, with_session
 def command(session: Session, client: bool, output: str) -> None:
     """Print the client's and the server's version."""
     if output not in ('', 'yaml', 'json'):
-        raise CliError("--output must be 'yaml' or 'json'")
+        raise CommandError("--output must be 'yaml' or 'json'")
     ours = {
         'gitVersion': f'v{KUBERNETES}',
         'kubelingVersion': __version__,

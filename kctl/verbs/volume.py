@@ -7,17 +7,17 @@ from pathlib import Path
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore import imports
 from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, shown
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of, status_of
-from kctl.errors import CliError, Refused, Unreachable
-from kctl.printers import aligned
 from kctl.verbs.lib.clusters import NOT_EMPTY, one_line_errors
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 from kctl.verbs.lib.session import Flags, Session, Verb, say, warn, with_session
 from kctl.verbs.lib.suggestions import Commands
+from kubeling.text.columns import aligned
 
 MARK = 'storageclass.kubernetes.io/is-default-class'
 HEADER = ['NAME', 'FOR', 'STATUS', 'SIZE', 'USED', 'ENFORCED', 'NODE', 'PATH']
@@ -58,9 +58,9 @@ def rm(session: Session, name: str) -> None:
     local = session.http.get(LOCALVOLUMES.path(name=name))
     for volume in _list(session, PERSISTENTVOLUMES.path()):
         if name == name_of(volume) or name in directory_of(volume).split('/'):
-            raise CliError(f'PersistentVolume {name_of(volume)} uses these data; delete it first')
+            raise CommandError(f'PersistentVolume {name_of(volume)} uses these data; delete it first')
     if (status := _status(local, None, name in _snapshot_handles(session))) not in ('Retained', 'Deleting'):
-        raise CliError(f'{name} belongs to {local["spec"].get("owner")}: its status is {status}, not Retained')
+        raise CommandError(f'{name} belongs to {local["spec"].get("owner")}: its status is {status}, not Retained')
     session.http.call(
         'PATCH',
         LOCALVOLUMES.path(name=name),
@@ -79,7 +79,7 @@ def rm(session: Session, name: str) -> None:
 def save(session: Session, name: str, file: str, passphrase_file: Path | None) -> None:
     """Write the data of a claim, snapshot or volume to an encrypted FILE."""
     with imports.quickly():
-        from kctl.backup import single, volumes  # noqa: PLC0415
+        from kubeling.cluster.archives.backup import single, volumes  # noqa: PLC0415
 
     env, fleet = Env.real(), volumes.Fleet(session.http)
     volume = single.find(fleet, name, session.namespace)
@@ -97,7 +97,7 @@ def save(session: Session, name: str, file: str, passphrase_file: Path | None) -
 def restore(session: Session, name: str, file: Path, source: str | None, passphrase_file: Path | None) -> None:
     """Replace the data of an unused claim from a FILE of `volume save` or `kctl backup`. The old data are kept."""
     with imports.quickly():
-        from kctl.backup import single, volumes  # noqa: PLC0415
+        from kubeling.cluster.archives.backup import single, volumes  # noqa: PLC0415
 
     fleet = volumes.Fleet(session.http)
     volume, secret = single.find(fleet, name, session.namespace), passphrase(passphrase_file, Env.real(), new=False)

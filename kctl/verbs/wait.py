@@ -8,15 +8,15 @@ from typing import Any
 
 import click
 
+from kclient.blocking.conditions import predicate
+from kclient.blocking.errors import CommandError, Refused
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.api.conditions import predicate
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import RETRY_S, states
+from kubeling.text.durations import seconds
 
 WEEK_S = 7 * 24 * 3600.0
 
@@ -54,9 +54,9 @@ def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
                         break
                 else:
                     how = 'timed out waiting for the condition on' if timeout else 'condition not met for'
-                    raise CliError(f'{how} {target.known.resource.plural}/{target.name}')
+                    raise CommandError(f'{how} {target.known.resource.plural}/{target.name}')
     if not (found or session.failures or 'delete' in forms):
-        raise CliError('no matching resources found')
+        raise CommandError('no matching resources found')
 
 
 def _found(
@@ -72,5 +72,5 @@ def _found(
         if not awaited:
             return found
         if not left():
-            raise CliError('timed out waiting for the condition')
+            raise CommandError('timed out waiting for the condition')
         threading.Event().wait(min(RETRY_S, left()))

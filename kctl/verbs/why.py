@@ -8,14 +8,14 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, is_pod_ready, status_of
-from kctl.errors import CliError, Refused
-from kctl.explanations import label, lines
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.history import OUTPUT, ask, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
+from kubeling.text.explanations import label, lines
 
 ASKED_MAX = 100
 """Objects of a type that are explained. Ready and completed pods do not count."""
@@ -52,7 +52,7 @@ def _one(session: Session, args: tuple[str, ...]) -> Obj | None:
 
 
 def _is_type(session: Session, word: str) -> bool:
-    with contextlib.suppress(CliError):
+    with contextlib.suppress(CommandError):
         return bool(session.catalog.category(word) or session.catalog.find(word))
     return False
 

@@ -27,9 +27,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from kclient.blocking.errors import Refused, Unreachable
 from kcore import log, tasks
 from kcore.env import Env
-from kctl.errors import Refused, Unreachable
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from scripts.chaos_runs import clock, kubernetes, machines

@@ -18,9 +18,9 @@ from pathlib import Path
 
 import psutil
 
+from kclient.blocking.http import Http
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.api.http import Http
 from scripts.chaos_runs import bits, clock
 from scripts.chaos_runs.contents import CANARY, KEEPER, REGISTRY_PORT, Contents, image
 from scripts.chaos_runs.deck import deal

@@ -9,8 +9,8 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kctl.api.http import Http
-from kctl.errors import Refused, Unreachable
+from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.http import Http
 from scripts.lab.cluster import until
 from scripts.lab.machines import LabError
 from tests.support.registry.content import Content, Entry

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from kctl.errors import Refused, Unreachable
+from kclient.blocking.errors import Refused, Unreachable
 from scripts.chaos_runs import clock
 from scripts.chaos_runs.report import Report
 from scripts.lab import guard

@@ -24,8 +24,8 @@ from kclient.errors import ApiError, NotFound
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.objects import condition_is
-from kctl.local.credentials import Leaf, kubeconfig
-from kctl.local.plan import MANAGER, SCHEDULER
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
+from kubeling.cluster.plan import MANAGER, SCHEDULER
 from scripts.comparison.scenarios import play, stage
 from scripts.comparison.scenarios.metrics import APISERVICES, serving
 from scripts.comparison.sides import START_S, Side, both

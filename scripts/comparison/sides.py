@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates, gates_of
 from kcore.tasks import BadSetting
-from kctl.local.credentials import Leaf, kubeconfig
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from scripts.comparison.client import Client, Request
 from tests.support.ports import free_port
 

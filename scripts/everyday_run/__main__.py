@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from kcore.env import Env
-from kctl.local.layout import Layout
+from kubeling.cluster.settings.layout import Layout
 from scripts.everyday_run.rounds import Rounds, show
 from scripts.everyday_run.sequences import SEQUENCES
 from scripts.everyday_run.shell import Clients

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, TypeVar
 
+from kclient.blocking.http import Http
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.api.http import Http
 from scripts.lab.machines import Lab, LabError, Machine, Process
 
 T = TypeVar('T')

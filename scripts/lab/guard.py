@@ -40,8 +40,8 @@ import psutil
 
 from kcore import output
 from kcore.terminal import SIGNALLED
-from kctl.local.processes import call_oneself
 from knode.node.linux import host
+from kubeling.cluster.directory.processes import call_oneself
 from scripts.lab import leftovers
 
 STOPS = frozenset((signal.SIGINT, signal.SIGTERM, signal.SIGHUP))

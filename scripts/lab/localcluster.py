@@ -18,9 +18,9 @@ import psutil
 from kcore.contracts.simulation import PREFIX
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.local.components import everyone
-from kctl.local.layout import Layout
-from kctl.local.processes import running
+from kubeling.cluster.directory.processes import running
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import Layout
 
 ROOT = Path(__file__).resolve().parents[2]
 KCTL = (sys.executable, '-m', 'kctl', 'cluster')

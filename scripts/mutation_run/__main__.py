@@ -32,13 +32,19 @@ class Part:
 
 
 PARTS = {
-    'builder': Part('kctl/builder', '/builder/'),
-    'saved': Part('kctl/saved', '/saved/|/test_saved'),
-    'kind': Part('kctl/kind', r'/test_kind[._]'),
-    'envtest': Part('kctl/envtest', '/test_envtest'),
-    'etcd': Part('kstore/door', '/door/|/standalone/'),
+    'builder': Part('kubeling/build', '/builder/'),
+    'saved': Part('kubeling/cluster/archives/saved', '/saved/|/test_saved'),
+    'kind': Part('kubeling/cluster/compat/kind', r'/test_kind[._]'),
+    'envtest': Part('kubeling/cluster/compat/envtest', '/test_envtest'),
+    'etcd': Part('kstore/etcdapi', '/door/|/standalone/'),
     **{name: Part(name, f'(?<!/sim)/{name}/', 30, False) for name in ('kapi', 'kcontrol', 'kstore', 'knode')},
 }
+
+
+def _generated(folder: str, names: list[str]) -> set[str]:
+    """The entries of a folder that are not copied. Below the top, `build` is a package."""
+    outputs = ('build', 'dist') if folder == '.' else ()
+    return shutil.ignore_patterns('.*', 'node_modules', *outputs)(folder, names)
 
 
 def prepare(part: Part, seed: int, folder: Path) -> None:
@@ -54,7 +60,7 @@ def prepare(part: Part, seed: int, folder: Path) -> None:
     copy = folder / 'checkout'
     if copy.exists():
         shutil.rmtree(copy)
-    shutil.copytree('.', copy, symlinks=True, ignore=shutil.ignore_patterns('.*', 'build', 'dist', 'node_modules'))
+    shutil.copytree('.', copy, symlinks=True, ignore=_generated)
     for path, source in record.switchable.items():
         (copy / path).write_text(source)
     shared = folder / sandbox.SWITCHES.name

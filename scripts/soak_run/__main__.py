@@ -30,8 +30,8 @@ from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore import log, tasks
 from kcore.env import Env
-from kctl.local.layout import ClusterError, Layout
-from kctl.local.status import kill_component
+from kubeling.cluster.reports.status import kill_component
+from kubeling.cluster.settings.layout import ClusterError, Layout
 from scripts.lab import guard, localcluster, progress
 from scripts.soak_run.churn import Churn, Ledger
 from scripts.soak_run.memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, peaks, trend_mb

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 import kcore.released
+import kctl
 import knode
 from scripts.imports import PACKAGES, ROOT, Graph, circles, folder_of, imported, room_graph
 from tests.support.modules import ALL
@@ -27,10 +28,10 @@ MAY_IMPORT: Mapping[str, set[str]] = {
     'kcontrol': {'kclient', 'kcore'},
     'knode': {'kclient', 'kcore'},
     'kingress': {'kclient', 'kcore'},
-    'kctl': set(PACKAGES) - {'kubeling'},
-    'kubeling': set(PACKAGES),
+    'kubeling': set(PACKAGES) - {'kctl'},
+    'kctl': set(PACKAGES),
 }
-DOORS = {('kapi.storage.kstore', 'kstore'), ('kingress.dial', 'knode'), ('kingress.endpoints', 'knode')}
+LAYER_EXCEPTIONS = {('kapi.storage.kstore', 'kstore'), ('kingress.dial', 'knode'), ('kingress.endpoints', 'knode')}
 """The exceptions to the layers: the API server's one import of the store, and the ingress's of the node agent."""
 STRATA = tomllib.loads((ROOT / 'tests' / 'house' / 'tidy_strata.toml').read_text())
 DEPTHS = {
@@ -54,19 +55,19 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'knode.node.linux.host': 'it is the Env of the shim',
     'knode.standins': 'what runs inside containers is a program like any other',
     'knode.images': 'what runs inside containers is a program like any other',
-    'kctl.machines.sealing': 'keys must be secret, so they cannot come from a seed',
-    'kstore.door.auth': 'the key that signs tokens must be secret',
+    'kubeling.cluster.machines.sealing': 'keys must be secret, so they cannot come from a seed',
+    'kstore.etcdapi.auth': 'the key that signs tokens must be secret',
     'kstore.member.access': 'what proves a peer must be secret',
     'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',
-    'kctl.api.gateway': 'its token must be secret',
-    'kctl.testing': 'it makes the Env of each component',
-    'kctl.seeds': 'it draws the seeds and the start time, from which each Env is made',
-    'kctl.api.jointokens': 'a join token must be secret, so no seed may bring it back',
+    'kctl.verbs.lib.gateway': 'its token must be secret',
+    'kubeling.testing': 'it makes the Env of each component',
+    'kubeling.seeds': 'it draws the seeds and the start time, from which each Env is made',
+    'kclient.blocking.jointokens': 'a join token must be secret, so no seed may bring it back',
 }
 PURE = (
     'kstore.raft', 'kstore.mvcc', 'kcore.meta', 'kclient.reflector', 'kcontrol.scheduler.plugins',
     'kapi.registry.strategy', 'kapi.registry.kind', 'kapi.kinds', 'kcore.logql', 'kcore.contracts',
-    'kctl.machines.decision',
+    'kubeling.cluster.machines.decision',
 )  # fmt: skip
 IO_MODULES = {'asyncio', 'socket', 'subprocess', 'threading', 'aiohttp', 'selectors', 'ssl'}
 LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}
@@ -92,7 +93,7 @@ def parse(name: str, text: str) -> Module:
     return Module(name, ast.parse(text))
 
 
-MOVED = kcore.released.MOVED | knode.MOVED
+MOVED = kcore.released.MOVED | kctl.MOVED | knode.MOVED
 IMPORTABLE = ALL.keys() | MOVED.keys()
 
 
@@ -130,8 +131,8 @@ def layer_breaks(m: Module) -> Iterator[str]:
     allowed = MAY_IMPORT[m.package] | {m.package}
     for target in imports(m):
         package = target.partition('.')[0]
-        door = any(m.name == source and package == into for source, into in DOORS)
-        if package in PACKAGES and package not in allowed and not door:
+        excepted = any(m.name == source and package == into for source, into in LAYER_EXCEPTIONS)
+        if package in PACKAGES and package not in allowed and not excepted:
             yield f'{m.name} imports {target}'
 
 
@@ -223,7 +224,7 @@ def test_no_files_import_each_other_in_a_circle_outside_raft() -> None:
     assert not [circle for circle in circles(graph) if not all(n.startswith('kstore.raft.') for n in circle)]
 
 
-@pytest.mark.parametrize('package', ['kcore', 'kctl', 'knode'])
+@pytest.mark.parametrize('package', ['kcore', 'kctl', 'knode', 'kubeling'])
 def test_no_folders_import_each_other_in_a_circle_at_any_depth(package: str) -> None:
     graph = graph_of(package)
     folders = {name.rpartition('.')[0] for name in graph} - {''}
@@ -268,6 +269,7 @@ def test_no_cluster_of_ours_asks_a_public_registry(folder: str) -> None:
 
 BROKEN: tuple[tuple[str, str, object], ...] = (
     ('kapi.app', 'from kstore.client import StoreClient', layer_breaks),
+    ('kubeling.cluster.x', 'import kctl.printers', layer_breaks),
     ('kcore.x', 'import kstore', layer_breaks),
     ('knode.x', 'import kcontrol.manager', layer_breaks),
     ('kstore.raft.core', 'from kstore.replication import wal', stratum_breaks),

@@ -19,21 +19,23 @@ import pytest
 
 from kapi.audit.audit import Policy
 from kapi.config import ApiConfig
+from kclient.blocking.http import Http
 from kcontrol.scheduler.config.file import read_policy
 from kcore import process
 from kcore.env import Env
 from kcore.tasks import BadSetting
-from kctl.api.http import Http
-from kctl.envtest import apiserver, etcd
-from kctl.envtest import flags as envtest
-from kctl.local import claims, cluster, components, configfile, launch, network, processes
 from kctl.main import cli, main
-from kctl.testing import Cluster
 from knode.node.devices import declared
 from knode.node.linux import userns
 from kstore import __main__ as kstore
 from kstore.standalone import launch as standalone
 from kstore.standalone import sources
+from kubeling.cluster.compat.envtest import apiserver, etcd
+from kubeling.cluster.compat.envtest import flags as envtest
+from kubeling.cluster.directory import claims, processes
+from kubeling.cluster.lifecycle import cluster, launch
+from kubeling.cluster.settings import components, configfile, network
+from kubeling.testing import Cluster
 from tests.support.fuzzing import SCALE, TEXTS, damaged, make_files, wrong_value
 
 

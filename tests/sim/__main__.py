@@ -53,7 +53,8 @@ from typing import Any
 
 import structlog
 
-from tests.support.sim.kstore import door_world, members_world, node_world, raft_world, store_world
+from tests.support.sim.kstore import etcdapi_world as door_world
+from tests.support.sim.kstore import members_world, node_world, raft_world, store_world
 
 WORLDS: dict[str, Callable[[int], Any]] = {
     'raft': raft_world.simulate,

@@ -11,8 +11,8 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from kcore.env import Env
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from tests.support.ports import free_ports
 from tests.support.waiting import until_sync
 

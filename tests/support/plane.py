@@ -25,8 +25,8 @@ from kcore.meta.gvk import LEASES, NODES, PODS
 from kcore.meta.objects import deleting, key_of
 from kcore.meta.times import format_micro, format_time
 from kcore.sim import Host, SimDisk
-from kctl.testing import Cluster, run
-from kctl.testing.site import ADMIN, MANAGER
+from kubeling.testing import Cluster, run
+from kubeling.testing.site import ADMIN, MANAGER
 
 BEAT_S = 10.0
 CHECK_S = 1.0

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kcore.env import Env
-from kctl.local.claims import claims
-from kctl.local.layout import Layout
+from kubeling.cluster.directory.claims import claims
+from kubeling.cluster.settings.layout import Layout
 
 BATCH = 50
 BATCHES = (*range(11_000, 14_000, BATCH), *range(15_100, 18_000, BATCH))

@@ -10,11 +10,11 @@ from kapi.audit.audit import Policy
 from kcontrol.scheduler.config.file import read_policy
 from kcore.env import Env
 from kcore.tasks import BadSetting
-from kctl.kind import config
-from kctl.local import configfile
-from kctl.local.layout import CONFIG_FILE, ClusterError
 from knode.node.devices import declared
 from kstore.standalone import sources
+from kubeling.cluster.compat.kind import config
+from kubeling.cluster.settings import configfile
+from kubeling.cluster.settings.layout import CONFIG_FILE, ClusterError
 
 ENV = Env.real()
 READERS = {

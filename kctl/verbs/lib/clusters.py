@@ -15,10 +15,10 @@ import click
 from kcore import imports, log
 from kcore.env import Env
 from kcore.tasks import BadSetting, causes
-from kctl.local.images import Command
-from kctl.local.layout import CONFIG_FILE, SHELL_VARIABLE, ClusterError, Layout
 from kctl.verbs.lib.session import Flags
 from kctl.verbs.lib.suggestions import Commands
+from kubeling.cluster.settings.images import Command
+from kubeling.cluster.settings.layout import CONFIG_FILE, SHELL_VARIABLE, ClusterError, Layout
 
 AGENT_DATA = Path('.kubeling-agent')
 _ADVICE = 'kctl.advice'
@@ -106,7 +106,7 @@ def configurable(command: Callable[..., None]) -> Callable[..., None]:
         ctx = click.get_current_context()
         if not ctx.invoked_subcommand:
             with imports.quickly():
-                from kctl.local import configfile  # noqa: PLC0415
+                from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
             data, env = kwargs['data_dir'].resolve(), Env.real()
             kwargs |= configfile.apply(ctx, data, config, env)
@@ -130,7 +130,7 @@ def _usual_data() -> Path:
 def _data_of_kubeconfig(usual: Path, flags: Flags) -> Path | None:
     """The directory of the kubeconfig's cluster, if flags select it or the usual directory has no cluster."""
     with imports.quickly():
-        from kctl.local import clusters  # noqa: PLC0415
+        from kubeling.cluster.directory import clusters  # noqa: PLC0415
 
     env, here = Env.real(), usual.resolve()
     is_in_use = (usual / 'cluster.json').exists() or any(one.data == here for one in clusters.everywhere(env))
@@ -226,7 +226,7 @@ def loaded(data_dir: Path, env: Env) -> Layout:
 
 def elsewhere(env: Env) -> str:
     """The text ` (…)` for an error message, with the directories of the clusters that run."""
-    from kctl.local import clusters  # noqa: PLC0415
+    from kubeling.cluster.directory import clusters  # noqa: PLC0415
 
     found = sorted({str(one.data) for one in clusters.everywhere(env)})
     if not found:

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 import click
 
-from kctl.errors import CliError
+from kclient.blocking.errors import CommandError
 
 F = TypeVar('F', bound=Callable[..., Any])
 
@@ -94,7 +94,7 @@ def together(*options: Callable[[F], F]) -> Callable[[F], F]:
 
 def _no_kustomize(ctx: click.Context, option: click.Parameter, value: str | None) -> None:
     if value:
-        raise CliError(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
+        raise CommandError(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
 
 
 ARGS = click.argument('args', nargs=-1)

@@ -11,14 +11,14 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kctl import printers
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused
-from kctl.explanations import local
 from kctl.verbs.lib.session import Session, say, warn
 from kctl.verbs.lib.targets import Target, named
+from kubeling.text.durations import seconds
+from kubeling.text.explanations import local
 
 OUTPUT = click.option('-o', '--output', type=click.Choice(['json', 'yaml']), help="Print the server's answer.")
 STATUS = click.option('--status', is_flag=True, help='Also show changes of the status.')
@@ -29,20 +29,20 @@ _CONTROL = re.compile(r'[\x00-\x08\x0b-\x1f\x7f-\x9f]')
 
 
 def moment(text: str) -> str:
-    """An age or a time, in the server's form. A time without a zone is local. Raises CliError."""
+    """An age or a time, in the server's form. A time without a zone is local. Raises CommandError."""
     try:
         if re.match(r'\d{4}-', text):
             return format_micro(datetime.fromisoformat(text).astimezone())
         return text and f'{seconds(text):f}s'
-    except (ValueError, OverflowError, CliError):
+    except (ValueError, OverflowError, CommandError):
         expected = 'an age such as 5m, 1h30m or 1d, or a time such as "2026-01-31 14:00"'
-        raise CliError(f'invalid time "{text}": expected {expected}') from None
+        raise CommandError(f'invalid time "{text}": expected {expected}') from None
 
 
 def one_target(session: Session, args: Sequence[str]) -> Target:
     targets = named(session, args, default_kind='pods')
     if len(targets) != 1:
-        raise CliError('name exactly one object, for example pod/web')
+        raise CommandError('name exactly one object, for example pod/web')
     return targets[0]
 
 
@@ -51,7 +51,7 @@ def ask(session: Session, route: str, params: Mapping[str, Any] | None = None) -
         return session.http.get(f'/kubeling/{route}', params)
     except Refused as e:
         if e.code in (403, 404) and not e.status.get('details'):  # about the path, and not about an object
-            raise CliError(f'{NO_HISTORY} ({e})') from None
+            raise CommandError(f'{NO_HISTORY} ({e})') from None
         raise
 
 

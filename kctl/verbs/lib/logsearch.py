@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from kclient.blocking.errors import CommandError
 from kcore.logql.model import API, CUT, LEVEL, LEVELS, LINES_MAX, pod_label_name
 from kcore.meta import selectors
 from kcore.meta.objects import Obj
-from kctl.errors import CliError
 from kctl.verbs.lib.session import Session, warn
 
 
@@ -31,11 +31,11 @@ class Line(NamedTuple):
 
 
 def matchers_of(selector: str) -> list[str]:
-    """The LogQL matchers for a selector of pod labels. Raises CliError."""
+    """The LogQL matchers for a selector of pod labels. Raises CommandError."""
     try:
         return [_matcher(requirement) for requirement in selectors.parse_label_selector(selector).requirements]
     except selectors.SelectorError as e:
-        raise CliError(f'invalid selector "{selector}": {e}') from None
+        raise CommandError(f'invalid selector "{selector}": {e}') from None
 
 
 def matching(label: str, pattern: str) -> str:
@@ -64,7 +64,7 @@ def _selector(exact: Mapping[str, str], *more: str) -> str:
 def _matcher(requirement: selectors.Requirement) -> str:
     name, op = pod_label_name(requirement.key), requirement.op
     if op in ('gt', 'lt'):
-        raise CliError(f'a log search cannot select by "{requirement}": use =, !=, in or notin')
+        raise CommandError(f'a log search cannot select by "{requirement}": use =, !=, in or notin')
     values = '|'.join(map(re.escape, sorted(requirement.values)))
     return f'{name}{"!~" if op in ("!=", "notin", "exists") else "=~"}{_quoted(values)}'
 
@@ -74,7 +74,7 @@ def _quoted(text: str) -> str:
 
 
 class LogSearch:
-    """One search in the log store. Its methods raise CliError, Refused, Unreachable."""
+    """One search in the log store. Its methods raise CommandError, Refused, Unreachable."""
 
     def __init__(self, session: Session, params: Mapping[str, Any]) -> None:
         self._http, self._params = session.http, params
@@ -96,7 +96,7 @@ class LogSearch:
             if len(lines) < limit and CUT not in warnings:
                 return
             if not fresh:
-                raise CliError('more lines have the same time than one answer can hold: select fewer pods')
+                raise CommandError('more lines have the same time than one answer can hold: select fewer pods')
             last = lines[-1].time
             seen = Counter({line: n for line, n in (seen | Counter(lines)).items() if line.time == last})
             params |= {'start': last} if forward else {'end': last + 1}
@@ -110,7 +110,7 @@ class LogSearch:
         for raw in self._http.lines(f'{API}tail', {**self._params, 'limit': str(count)}):
             message = orjson.loads(raw)
             if 'error' in message:
-                raise CliError(message['error'])
+                raise CommandError(message['error'])
             self._report(message.get('warnings', ()))
             yield _lines(message['streams'])
 

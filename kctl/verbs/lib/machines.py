@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore import imports
 from kcore.contracts.machines import TAINT_EFFECTS, taint_of
 from kcore.env import Env
 from kcore.meta import names
-from kctl.errors import CliError
-from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors, require_outside
+from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
 
 if TYPE_CHECKING:
-    from kctl.local.operations import Operations
+    from kubeling.cluster.lifecycle.operations import Operations
 
 
 def _taints(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
@@ -45,7 +45,7 @@ NODE_TAINT = click.option(
 
 
 def secret_from(file: Path, option: str, what: str, env: Env) -> str:
-    """The content of a file, or a line of standard input for `-`. Raises CliError."""
+    """The content of a file, or a line of standard input for `-`. Raises CommandError."""
     try:
         if file != Path('-'):
             return env.disk.read(file).decode('utf-8-sig').strip()
@@ -53,13 +53,13 @@ def secret_from(file: Path, option: str, what: str, env: Env) -> str:
             click.prompt(what, hide_input=True, err=True) if sys.stdin.isatty() else sys.stdin.readline()
         ).strip()
     except (OSError, UnicodeDecodeError) as e:
-        raise CliError(f'{option}: {e}') from None
+        raise CommandError(f'{option}: {e}') from None
 
 
 def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayout:
     """The layout of the machine in a data directory. Raises ClusterError."""
     with imports.quickly():
-        from kctl.machines.plan import load_machine, require_server  # noqa: PLC0415
+        from kubeling.cluster.machines.plan import load_machine, require_server  # noqa: PLC0415
 
     require_outside()
     layout = load_machine(data_dir.resolve(), env)
@@ -75,10 +75,10 @@ def operations_in(data_dir: Path) -> Operations:
     layout = loaded(data_dir, env)
     with imports.quickly():
         if layout.has_peers:
-            from kctl.machines.operations import MachineOperations  # noqa: PLC0415
+            from kubeling.cluster.machines.operations import MachineOperations  # noqa: PLC0415
 
             return MachineOperations(machine_in(data_dir, env), env)
-        from kctl.local.operations import LocalOperations  # noqa: PLC0415
+        from kubeling.cluster.lifecycle.operations import LocalOperations  # noqa: PLC0415
 
         return LocalOperations(layout, env)
 
@@ -86,7 +86,7 @@ def operations_in(data_dir: Path) -> Operations:
 def require_usable(layout: Layout, env: Env) -> None:
     """Refuse a retired machine, or another user's directory: its owner could not read the files that we write."""
     with imports.quickly():
-        from kctl.machines import retirement  # noqa: PLC0415
+        from kubeling.cluster.machines import retirement  # noqa: PLC0415
 
     if why := retirement.reason(layout, env):
         raise ClusterError(f'{why}.')
@@ -104,8 +104,8 @@ def require_usable(layout: Layout, env: Env) -> None:
 def install(data_dir: Path, *, user: bool | None, print_only: bool) -> None:
     """Install a systemd unit that starts this machine at boot."""
     with imports.quickly():
-        from kctl.machines import service  # noqa: PLC0415
-        from kctl.machines.plan import load_machine  # noqa: PLC0415
+        from kubeling.cluster.machines import service  # noqa: PLC0415
+        from kubeling.cluster.machines.plan import load_machine  # noqa: PLC0415
 
     env, user = Env.real(), os.geteuid() != 0 if user is None else user
     layout = load_machine(data_dir.resolve(), env)

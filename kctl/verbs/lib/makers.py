@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj
-from kctl.errors import CliError
-from kctl.files import read
 from kctl.verbs.lib import flags, values
+from kubeling.files import read
 
 Maker = Callable[[str, Sequence[str], dict[str, Any]], Obj]
 """(name, what follows it, options) → object."""
@@ -33,23 +33,23 @@ class Form(NamedTuple):
 
 
 def form_of(args: Sequence[str]) -> tuple[Form, str, Sequence[str]]:
-    """The form, the object's name, and the command after `--`. Raises CliError."""
+    """The form, the object's name, and the command after `--`. Raises CommandError."""
     kind, *rest = args
     if kind == 'cluster':
-        raise CliError('a cluster on this machine is made by `kctl cluster up`')
+        raise CommandError('a cluster on this machine is made by `kctl cluster up`')
     if kind == 'secret':
         if not rest or rest[0] not in SECRETS:
-            raise CliError(f'create secret: one of {", ".join(SECRETS)} is expected, then a name')
+            raise CommandError(f'create secret: one of {", ".join(SECRETS)} is expected, then a name')
         form, rest = SECRETS[rest[0]], rest[1:]
     elif (found := FORMS.get(ALIASES.get(kind, kind))) is None:
-        raise CliError(f'`create {kind}` is for kubectl; kctl has `create -f` and {", ".join([*FORMS, "secret"])}')
+        raise CommandError(f'`create {kind}` is for kubectl; kctl has `create -f` and {", ".join([*FORMS, "secret"])}')
     else:
         form = found
     command = len(args) - click.get_current_context().meta.get(flags.BEFORE_DASHES, len(args))
     if (count := len(rest) - command * form.takes_command) != 1:
-        raise CliError(f'exactly one NAME is required, got {count}')
+        raise CommandError(f'exactly one NAME is required, got {count}')
     if not rest[0]:
-        raise CliError('name must be specified')
+        raise CommandError('name must be specified')
     return form, rest[0], rest[1:]
 
 
@@ -80,20 +80,20 @@ def _generic(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 
 def _tls(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     if not (options['cert'] and options['key']):
-        raise CliError('key and cert must be specified')
+        raise CommandError('key and cert must be specified')
     pair = {'tls.crt': read(Path(options['cert'])), 'tls.key': read(Path(options['key']))}
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(options['cert'], options['key'], password='')
     except ssl.SSLError as e:
         if e.reason in (None, 'KEY_VALUES_MISMATCH', 'NO_START_LINE'):  # others only say that a key is weak
-            raise CliError('--cert and --key must name a certificate and its key, both in PEM') from None
+            raise CommandError('--cert and --key must name a certificate and its key, both in PEM') from None
     return _secret(name, 'kubernetes.io/tls', pair)
 
 
 def _registry(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     user, password = options['docker_username'], options['docker_password']
     if not user or not password:
-        raise CliError('create secret docker-registry: --docker-username and --docker-password are required')
+        raise CommandError('create secret docker-registry: --docker-username and --docker-password are required')
     auth = base64.b64encode(f'{user}:{password}'.encode()).decode()
     entry = {'username': user, 'password': password, 'email': options['docker_email'], 'auth': auth}
     content = {'auths': {options['docker_server']: {k: v for k, v in entry.items() if v}}}
@@ -106,9 +106,9 @@ def _registry(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 
 def _containers(images: Sequence[str], command: Sequence[str]) -> list[Obj]:
     if not images:
-        raise CliError('required flag(s) "image" not set')
+        raise CommandError('required flag(s) "image" not set')
     if command and len(images) > 1:
-        raise CliError('cannot specify multiple --image options and command')
+        raise CommandError('cannot specify multiple --image options and command')
     started = {'command': list(command)} if command else {}
     names = (re.split('[:@]', image.rpartition('/')[2])[0] for image in images)
     return [
@@ -137,12 +137,12 @@ def _job(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     """Build a Job. options['source'] is the CronJob of --from."""
     job, source = {'apiVersion': 'batch/v1', 'kind': 'Job', 'status': {}}, options['source']
     if bool(source) == bool(options['images']):
-        raise CliError('either --image or --from must be specified')
+        raise CommandError('either --image or --from must be specified')
     if not source:
         pod = {'restartPolicy': 'Never', 'containers': [{**_containers(options['images'][-1:], rest)[0], 'name': name}]}
         return {**job, 'metadata': {'name': name}, 'spec': {'template': {'metadata': {}, 'spec': pod}}}
     if source['kind'] != 'CronJob' or rest:
-        raise CliError('--from takes cronjob/NAME, and no command')
+        raise CommandError('--from takes cronjob/NAME, and no command')
     template, owner = source['spec']['jobTemplate'], {key: source['metadata'][key] for key in ('name', 'uid')}
     given = template.get('metadata') or {}
     meta = {

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from kclient.blocking.jsonpath import compact
+from kclient.blocking.manifests import Manifest
 from kcore.meta.objects import Obj
-from kctl.api.jsonpath import compact
-from kctl.api.manifests import Manifest
 from kctl.verbs.lib.session import Session
 from kctl.verbs.lib.targets import resolve
 from kctl.verbs.lib.writing import Writer

@@ -9,8 +9,8 @@ from pathlib import Path
 import click
 
 from kcore.env import Env
-from kctl.local.layout import ClusterError
 from kctl.verbs.lib.machines import secret_from
+from kubeling.cluster.settings.layout import ClusterError
 
 VARIABLE = 'KUBELING_BACKUP_PASSPHRASE'
 PASSPHRASE_FILE = click.option(

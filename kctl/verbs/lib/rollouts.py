@@ -8,10 +8,10 @@ from __future__ import annotations
 import copy
 from typing import Any
 
+from kclient.blocking.errors import CommandError
 from kcore.meta import selectors
 from kcore.meta.gvk import REPLICASETS, Resource
 from kcore.meta.objects import Obj, controller_of, get_condition, spec_of, status_of
-from kctl.errors import CliError
 from kctl.verbs.lib.describers import pod
 from kctl.verbs.lib.describers.page import Page
 from kctl.verbs.lib.making import LAST_APPLIED
@@ -29,15 +29,15 @@ OWN_NOTES = (
 
 
 def progress(obj: Obj, revision: int = 0) -> tuple[str, bool]:
-    """kubectl's sentence about a rollout, and whether it is complete. Raises CliError when it has failed."""
+    """kubectl's sentence about a rollout, and whether it is complete. Raises CommandError when it has failed."""
     kind, name = obj['kind'], obj['metadata']['name']
     watcher = {'Deployment': _deployment, 'StatefulSet': _statefulset, 'DaemonSet': _daemonset}.get(kind)
     if watcher is None:
-        raise CliError(f'no status viewer has been implemented for {kind}')
+        raise CommandError(f'no status viewer has been implemented for {kind}')
     if (spec_of(obj).get('updateStrategy') or {}).get('type') == 'OnDelete':
-        raise CliError('rollout status is only available for RollingUpdate strategy type')
+        raise CommandError('rollout status is only available for RollingUpdate strategy type')
     if revision and (running := _notes(obj).get(REVISION, '0')) != str(revision):
-        raise CliError(f'desired revision ({revision}) is different from the running revision ({running})')
+        raise CommandError(f'desired revision ({revision}) is different from the running revision ({running})')
     if (obj['metadata'].get('generation') or 0) > (status_of(obj).get('observedGeneration') or 0):
         return f'Waiting for {KINDS[kind]} spec update to be observed...', False
     return watcher(name, spec_of(obj), status_of(obj), obj)
@@ -46,7 +46,7 @@ def progress(obj: Obj, revision: int = 0) -> tuple[str, bool]:
 def _deployment(name: str, spec: Obj, status: Obj, obj: Obj) -> tuple[str, bool]:
     progressing = get_condition(obj, 'Progressing') or {}
     if progressing.get('reason') == 'ProgressDeadlineExceeded':
-        raise CliError(f'deployment "{name}" exceeded its progress deadline')
+        raise CommandError(f'deployment "{name}" exceeded its progress deadline')
     wanted, total = spec.get('replicas', 1), status.get('replicas', 0)
     updated, available = status.get('updatedReplicas', 0), status.get('availableReplicas', 0)
     waiting = f'Waiting for deployment "{name}" rollout to finish:'
@@ -88,9 +88,9 @@ def _daemonset(name: str, _spec: Obj, status: Obj, _obj: Obj) -> tuple[str, bool
 
 
 def revisions(session: Session, owner: Obj) -> dict[int, Obj]:
-    """The ReplicaSets or ControllerRevisions of a workload, by number. Raises CliError for other kinds."""
+    """The ReplicaSets or ControllerRevisions of a workload, by number. Raises CommandError for other kinds."""
     if owner['kind'] not in KINDS:
-        raise CliError(f'a {owner["kind"]} has no rollout history')
+        raise CommandError(f'a {owner["kind"]} has no rollout history')
     resource = REPLICASETS if owner['kind'] == 'Deployment' else CONTROLLER_REVISIONS
     params = {'labelSelector': str(selectors.from_label_selector(owner['spec'].get('selector')))}
     found: dict[int, Obj] = {}

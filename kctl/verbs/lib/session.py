@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kclient.blocking.errors import CommandError, Failures, Refused
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
-from kctl.errors import CliError, Failures, Refused
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.suggestions import Commands
 
 if TYPE_CHECKING:
+    from kclient.blocking.discovery import Catalog
+    from kclient.blocking.http import Http
     from kclient.kubeconfig import ClientConfig
     from kcore.meta.discovery import Known
-    from kctl.api.discovery import Catalog
-    from kctl.api.http import Http
 
 
 class Verb(click.Command):
@@ -92,8 +92,8 @@ def usual_files() -> tuple[Path, Path]:
 def _why_stopped(flags: Flags) -> str:
     """A sentence that says how to start the kubeconfig's cluster, if it is a stopped one on this machine."""
     from kcore.env import Env  # noqa: PLC0415 — only a refused connection needs these
-    from kctl.local import clusters, hints  # noqa: PLC0415
-    from kctl.local.layout import Layout  # noqa: PLC0415
+    from kubeling.cluster.directory import clusters, hints  # noqa: PLC0415
+    from kubeling.cluster.settings.layout import Layout  # noqa: PLC0415
 
     env = Env.real()
     if (data := clusters.data_of(flags.files(), flags.context, env)) is None:
@@ -121,7 +121,7 @@ class Session:
         except Refused as e:
             if not (missing_ok and e.code == 404):
                 self.failures.append(Refused(e.status, e.doing or doing))
-        except (CliError, BadNameError) as e:
+        except (CommandError, BadNameError) as e:
             self.failures.append(e)
 
     @cached_property
@@ -138,10 +138,10 @@ class Session:
 
             found = in_cluster(env)
         except ConfigError as e:
-            raise CliError(str(e)) from None
+            raise CommandError(str(e)) from None
         if found is None:
             where = ' or '.join(map(str, usual_files()))
-            raise CliError(
+            raise CommandError(
                 'no kubeconfig: neither --kubeconfig nor KUBECONFIG is set, and there is no '
                 f'{where} (start a cluster with `kctl cluster up`)'
             )
@@ -153,7 +153,7 @@ class Session:
 
     @cached_property
     def http(self) -> Http:
-        from kctl.api.http import for_command  # noqa: PLC0415
+        from kclient.blocking.http import for_command  # noqa: PLC0415
 
         http = for_command(self.config, self.command, self.acting_as)
         http.why_refused = partial(_why_stopped, self.flags)
@@ -162,17 +162,17 @@ class Session:
     @property
     def acting_as(self) -> tuple[tuple[str, str], ...]:
         if self.flags.as_group and not self.flags.as_user:
-            raise CliError('--as-group needs --as')
+            raise CommandError('--as-group needs --as')
         for name in (self.flags.as_user or '', *self.flags.as_group):
             if not name.isprintable():
-                raise CliError(f'{name!a} cannot be the name of a user or a group')
+                raise CommandError(f'{name!a} cannot be the name of a user or a group')
         asked = [('Impersonate-User', self.flags.as_user)] if self.flags.as_user else []
         asked += [('Impersonate-Group', group) for group in self.flags.as_group]
         return tuple(asked) or self.config.acting_as
 
     @cached_property
     def catalog(self) -> Catalog:
-        from kctl.api.discovery import discover  # noqa: PLC0415
+        from kclient.blocking.discovery import discover  # noqa: PLC0415
 
         return discover(self.http)
 

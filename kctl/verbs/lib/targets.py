@@ -9,13 +9,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.gvk import NAMESPACES, checked
 from kcore.meta.objects import Obj
-from kctl.errors import CliError, Refused
 
 if TYPE_CHECKING:
+    from kclient.blocking.manifests import Manifest
     from kcore.meta.discovery import Known
-    from kctl.api.manifests import Manifest
     from kctl.verbs.lib.session import Session
 
 Options = Mapping[str, Any]
@@ -78,16 +78,16 @@ class Selection:
 def choose(session: Session, options: Options, *, bare: bool = False) -> Sequence[Target | Selection]:
     """What the arguments and flags name. The objects of `-f` are not yet filtered by `-l`: `objects` does that.
 
-    bare: a type without a name or a selector means all its objects. Raises CliError.
+    bare: a type without a name or a selector means all its objects. Raises CommandError.
     """
     args, labels, fields = options.get('args'), options.get('selector', ''), options.get('field_selector', '')
     selects = labels or fields or options.get('all_')
     if options.get('all_') and (labels or fields):
-        raise CliError(f'cannot set --all and --{"" if labels else "field-"}selector at the same time')
+        raise CommandError(f'cannot set --all and --{"" if labels else "field-"}selector at the same time')
     if options.get('files'):
         return _in_files(session, options)
     if not args:
-        raise CliError(
+        raise CommandError(
             'at least one resource must be specified to use a selector'
             if selects
             else 'name objects as TYPE NAME, as TYPE/NAME or with -f FILE; `kctl api-resources` lists the types'
@@ -96,18 +96,18 @@ def choose(session: Session, options: Options, *, bare: bool = False) -> Sequenc
     kinds = [] if slashed else _kinds(session, args[0])
     if not slashed and len(args) == 1:
         if not (selects or bare):
-            raise CliError(NO_NAME)
+            raise CommandError(NO_NAME)
         everywhere = options.get('all_namespaces')
         return [Selection(k, None if everywhere else session.namespace_for(k), labels, fields) for k in kinds]
     if selects:
-        raise CliError(
+        raise CommandError(
             'selectors and the all flag cannot be used when passing resource/name arguments'
             if slashed
             else 'name cannot be provided when a selector is specified'
         )
     pairs = [_slashed(session, arg) for arg in args] if slashed else [(k, n) for k in kinds for n in args[1:]]
     if options.get('all_namespaces') and any(known.resource.namespaced for known, _ in pairs):
-        raise CliError('a resource cannot be retrieved by name across all namespaces')
+        raise CommandError('a resource cannot be retrieved by name across all namespaces')
     return [Target(known, name, session.namespace_for(known)) for known, name in pairs]
 
 
@@ -147,7 +147,7 @@ def fetch(session: Session, target: Target, below: str = '', params: Options | N
 
 
 def selected(options: Options, obj: Obj) -> bool:
-    """Whether `-l` matches an object that a file named. Raises CliError."""
+    """Whether `-l` matches an object that a file named. Raises CommandError."""
     if not (text := options.get('selector')):
         return True
     from kcore.meta.selectors import SelectorError, parse_label_selector  # noqa: PLC0415 — few commands have -f and -l
@@ -155,48 +155,48 @@ def selected(options: Options, obj: Obj) -> bool:
     try:
         return parse_label_selector(text).matches(obj['metadata'].get('labels'))
     except SelectorError as e:
-        raise CliError(f'the provided selector "{text}" is not valid: {e}') from e
+        raise CommandError(f'the provided selector "{text}" is not valid: {e}') from e
 
 
 def named(session: Session, args: Sequence[str], *, default_kind: str = '') -> list[Target]:
-    """The objects that arguments name; a single word is a name of `default_kind`. Raises CliError."""
+    """The objects that arguments name; a single word is a name of `default_kind`. Raises CommandError."""
     if default_kind and len(args) == 1 and '/' not in args[0]:
         args = [default_kind, args[0]]
     return [target for target in choose(session, {'args': args}) if isinstance(target, Target)]
 
 
 def _in_files(session: Session, options: Options) -> list[Target]:
-    from kctl.api import manifests  # noqa: PLC0415 — most commands have no -f
+    from kclient.blocking import manifests  # noqa: PLC0415 — most commands have no -f
 
     if options.get('args'):
-        raise CliError(
+        raise CommandError(
             'when paths, URLs, or stdin is provided as input, you may not specify resource arguments as well'
         )
     if options.get('field_selector'):
-        raise CliError('--field-selector cannot be used with -f')
+        raise CommandError('--field-selector cannot be used with -f')
     selected(options, {'metadata': {}})  # a wrong selector is reported once
     found = []
     for manifest in manifests.read(options['files'], recursive=options['recursive']):
         with session.going_on():
             known = resolve(session, manifest)
             if not manifest.name:
-                raise CliError(f'{manifest.source}: metadata.name may not be empty')
+                raise CommandError(f'{manifest.source}: metadata.name may not be empty')
             found.append(Target(known, manifest.name, manifest.obj['metadata'].get('namespace'), manifest))
     return found
 
 
 def resolve(session: Session, manifest: Manifest) -> Known:
-    """The resource that a manifest belongs to. Sets the object's namespace. Raises CliError."""
+    """The resource that a manifest belongs to. Sets the object's namespace. Raises CommandError."""
     version, kind, meta = manifest.obj['apiVersion'], manifest.obj['kind'], manifest.obj['metadata']
     known, given, asked = session.catalog.find_kind(version, kind), meta.pop('namespace', ''), session.flags.namespace
     if known is None:
-        raise CliError(
+        raise CommandError(
             f'resource mapping not found for name: "{manifest.name}" namespace: "{given or ""}" from '
             f'"{manifest.source}": no matches for kind "{kind}" in version "{version}"\nensure CRDs are installed first'
         )
     if known.resource.namespaced:
         if given and asked and given != asked:
-            raise CliError(
+            raise CommandError(
                 f'the namespace from the provided object "{given}" does not match the namespace "{asked}". '
                 f"You must pass '--namespace={given}' to perform this operation."
             )
@@ -207,15 +207,15 @@ def resolve(session: Session, manifest: Manifest) -> Known:
 def _slashed(session: Session, arg: str) -> tuple[Known, str]:
     kind, slash, name = arg.partition('/')
     if not slash:
-        raise CliError(
+        raise CommandError(
             'there is no need to specify a resource type as a separate argument when passing arguments in '
             "resource/name form (e.g. 'kctl get resource/<resource_name>' instead of "
             "'kctl get resource resource/<resource_name>'"
         )
     if '/' in name:
-        raise CliError('arguments in resource/name form may not have more than one slash')
+        raise CommandError('arguments in resource/name form may not have more than one slash')
     if not kind or not name or ',' in kind:
-        raise CliError('arguments in resource/name form must have a single resource and name')
+        raise CommandError('arguments in resource/name form must have a single resource and name')
     return session.catalog.find(kind), name
 
 

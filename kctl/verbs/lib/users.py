@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.objects import Obj
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
+from kubeling.text.durations import seconds
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.session import Session
@@ -19,9 +19,12 @@ SIGNED_WITHIN_S = 30.0
 
 
 def create_user(session: Session, name: str, groups: tuple[str, ...], lasts: str) -> bytes:
-    """Create a user and return the kubeconfig. Raises CliError, and Refused if the caller may not approve requests."""
+    """Create a user and return the kubeconfig.
+
+    Raises CommandError, and Refused if the caller may not approve requests.
+    """
     from kclient import certificates  # noqa: PLC0415 — takes `cryptography` in
-    from kctl.local.credentials import ALIAS, kubeconfig  # noqa: PLC0415
+    from kubeling.cluster.pki.credentials import ALIAS, kubeconfig  # noqa: PLC0415
 
     key = certificates.new_key()
     lasts_s = round(seconds(lasts)) if lasts else None
@@ -56,7 +59,7 @@ def _approve(session: Session, target: Target, csr: Obj, user: str) -> None:
             'PUT', f'{target.path}/approval', None, {**csr, 'status': {'conditions': [condition]}},
         )  # fmt: skip
     except Refused as e:
-        raise CliError(f'the certificate of {user} may not be approved by you: {e.text()}') from e
+        raise CommandError(f'the certificate of {user} may not be approved by you: {e.text()}') from e
 
 
 def _signed(session: Session, target: Target) -> bytes:
@@ -67,5 +70,5 @@ def _signed(session: Session, target: Target) -> bytes:
             if csr is not None and (pem := issued(csr)) is not None:
                 return pem
     except NotIssued as e:
-        raise CliError(f'the certificate was not issued: {e}') from e
-    raise CliError(f'nobody signed the certificate within {SIGNED_WITHIN_S:.0f} s: does a controller manager run?')
+        raise CommandError(f'the certificate was not issued: {e}') from e
+    raise CommandError(f'nobody signed the certificate within {SIGNED_WITHIN_S:.0f} s: does a controller manager run?')

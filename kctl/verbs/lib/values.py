@@ -12,11 +12,11 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta import names
 from kcore.meta.objects import Obj
-from kctl.errors import CliError
-from kctl.files import read
 from kctl.verbs.lib import flags
+from kubeling.files import read
 
 options: Callable[[Any], Any] = flags.together(
     click.option('--from-literal', 'literals', multiple=True, help='key=value; may be repeated.'),
@@ -32,26 +32,26 @@ def given(fields: Obj) -> Obj:
 
 
 def pair(text: str, what: str) -> tuple[str, str]:
-    """Split `key=value`. Raises CliError."""
+    """Split `key=value`. Raises CommandError."""
     key, equals, value = text.partition('=')
     if not equals or not key:
-        raise CliError(f'invalid {what} {text}, expected key=value')
+        raise CommandError(f'invalid {what} {text}, expected key=value')
     return key, value
 
 
 def pairs(text: str) -> dict[str, str]:
-    """The labels in `a=b,c=d`. Raises CliError."""
+    """The labels in `a=b,c=d`. Raises CommandError."""
     return dict(pair(part, 'label') for part in text.split(',') if text)
 
 
 def collect(asked: dict[str, Any]) -> dict[str, bytes]:
-    """The keys and values from all literals and files. Raises CliError."""
+    """The keys and values from all literals and files. Raises CommandError."""
     found: dict[str, bytes] = {}
     for key, value in _entries(asked):
         if complaints := names.config_key(key):
-            raise CliError(f'"{key}" is not a valid key name: {";".join(complaints)}')
+            raise CommandError(f'"{key}" is not a valid key name: {";".join(complaints)}')
         if key in found:
-            raise CliError(f'cannot add key "{key}", another key by that name already exists')
+            raise CommandError(f'cannot add key "{key}", another key by that name already exists')
         found[key] = value
     return found
 
@@ -62,11 +62,11 @@ def _entries(asked: dict[str, Any]) -> Iterator[tuple[str, bytes]]:
     for text in asked['from_files']:
         key, equals, name = text.partition('=')
         if equals and not name:
-            raise CliError(f'file path for key name {key} missing')
+            raise CommandError(f'file path for key name {key} missing')
         if not (path := Path(name or text)).is_dir():
             yield key if equals else path.name, read(path)
         elif equals:
-            raise CliError('cannot give a key name for a directory path')
+            raise CommandError('cannot give a key name for a directory path')
         else:
             yield from ((f.name, read(f)) for f in sorted(path.iterdir()) if f.is_file() and not f.is_symlink())
     for name in asked['env_files']:
@@ -77,7 +77,7 @@ def _variables(name: str) -> Iterator[tuple[str, bytes]]:
     try:
         text = read(Path(name)).decode('utf-8-sig')
     except UnicodeDecodeError as e:
-        raise CliError(f'env file {name} is not UTF-8: {e.reason} at byte {e.start}') from None
+        raise CommandError(f'env file {name} is not UTF-8: {e.reason} at byte {e.start}') from None
     for line in (line.removesuffix('\r').lstrip() for line in text.split('\n')):
         if line and not line.startswith('#'):
             key, equals, value = line.partition('=')

@@ -7,9 +7,9 @@ import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from kclient.blocking.errors import Refused, Unreachable
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.session import Session

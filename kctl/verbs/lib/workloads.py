@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from kclient.blocking.errors import CommandError
 from kcore.meta import selectors
 from kcore.meta.objects import Obj, controller_of, name_of, spec_of, status_of
-from kctl.errors import CliError
 from kctl.verbs.lib.session import Session
 
 JOB_NAME = 'job-name'
@@ -12,16 +12,16 @@ JOB_NAME = 'job-name'
 
 
 def pods_of(session: Session, obj: Obj, label: str) -> list[Obj]:
-    """The pods of a workload, the most useful one first. A CronJob has those of its newest Job. Raises CliError."""
+    """The pods of a workload, the most useful one first. A CronJob has those of its newest Job. Raises CommandError."""
     if obj['kind'] != 'CronJob':
         selector = selector_of(obj, label)
     elif jobs := jobs_of(session, obj):
         selector = f'{JOB_NAME}={jobs[-1]}'
     else:
-        raise CliError(f'no jobs found for {label}')
+        raise CommandError(f'no jobs found for {label}')
     found = session.items(session.catalog.find('pods'), labels=selector)
     if not found:
-        raise CliError(f'no pods found for {label}')
+        raise CommandError(f'no pods found for {label}')
     return sorted(found, key=_preference)
 
 
@@ -39,7 +39,7 @@ def _owner(job: Obj) -> tuple[str, str]:
 
 
 def selector_of(obj: Obj, label: str) -> str:
-    """The selector of an object's pods. Services and many custom resources have a plain map. Raises CliError."""
+    """The selector of an object's pods. Services and many custom resources have a plain map. Raises CommandError."""
     selector = spec_of(obj).get('selector')
     if isinstance(selector, dict) and selector:
         if all(isinstance(value, str) for value in selector.values()):
@@ -48,8 +48,8 @@ def selector_of(obj: Obj, label: str) -> str:
             if text := str(selectors.from_label_selector(selector)):
                 return text
         except selectors.SelectorError as e:
-            raise CliError(f'{label} has an invalid selector: {e}') from None
-    raise CliError(f'cannot get the pods of {label}: it does not select pods')
+            raise CommandError(f'{label} has an invalid selector: {e}') from None
+    raise CommandError(f'cannot get the pods of {label}: it does not select pods')
 
 
 def _preference(pod: Obj) -> tuple[bool, bool, str]:

@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
+from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj
 from kctl import printers
-from kctl.errors import CliError
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, say
 from kctl.verbs.lib.targets import Options
@@ -26,13 +26,13 @@ _LEVELS = {'strict': 'Strict', 'true': 'Strict', 'warn': 'Warn', 'ignore': 'Igno
 
 def _dry_run(ctx: click.Context, option: click.Parameter, value: str) -> str:
     if value not in SUFFIXES:
-        raise CliError(f'Invalid dry-run value ({value}). Must be "none", "server", or "client".')
+        raise CommandError(f'Invalid dry-run value ({value}). Must be "none", "server", or "client".')
     return value
 
 
 def _validation(ctx: click.Context, option: click.Parameter, value: str) -> str:
     if value not in _LEVELS:
-        raise CliError(
+        raise CommandError(
             f'invalid - validate option "{value}"; must be one of: strict (or true), warn, ignore (or false)'
         )
     return _LEVELS[value]
@@ -69,7 +69,7 @@ class Writer:
         return obj if self.offline else self._session.http.call(method, path, self._params, obj)
 
     def patch(self, path: str, kind: str, patch: Any, unpatched: Obj, **params: str) -> Obj:
-        """The patched object; offline, the patch is applied here. Raises CliError, Refused."""
+        """The patched object; offline, the patch is applied here. Raises CommandError, Refused."""
         if self.offline:
             return _patched(unpatched, kind, patch)
         headers = {'Content-Type': PATCH_TYPES[kind]}
@@ -94,5 +94,5 @@ def _patched(obj: Obj, kind: str, patch: Any) -> Obj:
             return patches.strategic_merge_patch(obj, patch, schema.root)
         merged: Obj = patches.merge_patch(obj, patch)
     except patches.PatchError as e:
-        raise CliError(str(e)) from None
+        raise CommandError(str(e)) from None
     return merged

@@ -1,5 +1,6 @@
-"""The images that were pushed to the cluster's own registry (`kctl.registry`). Nodes read them from its directory.
+"""The images that were pushed to the cluster's own registry (`kubeling.build.registry`).
 
+Nodes read them from its directory.
     version                                    the version of this format
     blobs/<hex>                                layers, configurations and manifests, by their SHA-256
     repositories/<name>/tags/<tag>             the digest of a manifest

@@ -13,7 +13,7 @@ from kcore.contracts.private import machine_address
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
 
 CLUSTER_PREFIX = 16
-"""A cluster has one /16 of pod addresses (`kctl.local.layout`)."""
+"""A cluster has one /16 of pod addresses (`kubeling.cluster.settings.layout`)."""
 CARRIER_OFFSET = 1
 """The carrier's port is the kubelet's port plus this."""
 KERNEL_MODES = ('routes', 'vxlan')

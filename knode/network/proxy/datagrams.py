@@ -11,8 +11,8 @@ import struct
 from collections import defaultdict
 from collections.abc import Callable
 
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import Address, Frontend
+from knode.network.proxy.route import Lead
 from knode.network.proxy.sockets import Then
 from knode.network.proxy.udp import DATAGRAMS_MAX, SWEEP_S, UdpPort
 from knode.network.proxy.work import Work

@@ -20,9 +20,9 @@ from knode.network.proxy import dial
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.datagrams import Datagrams
 from knode.network.proxy.dial import Dial
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import MACHINE, Address, Backend, Frontend, Target
 from knode.network.proxy.remote import Sink
+from knode.network.proxy.route import Lead
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import Then
 from knode.network.proxy.tcp import Acceptor, join, relay

@@ -10,7 +10,7 @@ LOOPBACK, LOCALHOST = '127.', '127.0.0.1'
 POD = 'pod '
 """The prefix that marks a pod's key in places that otherwise hold a Service's key."""
 MACHINE = ipaddress.IPv4Network('127.0.0.0/10')
-"""The machine's own loopback addresses. The rest of 127.0.0.0/8 belongs to clusters (`kctl.local.layout`)."""
+"""The machine's own loopback addresses. The rest of 127.0.0.0/8 belongs to clusters."""
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -6,8 +6,8 @@ import socket
 from collections.abc import Callable
 
 from knode.network.netns.node import NodeNetwork
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import Frontend
+from knode.network.proxy.route import Lead
 from knode.network.proxy.sockets import listen_tcp, listen_udp
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.udp import UdpPort

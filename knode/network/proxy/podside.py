@@ -18,11 +18,11 @@ from knode.network.netns.dnat import NOWHERE, Dnat, Route
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.gate import Egress, Gate
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import LOCALHOST, Frontend, namespace_in
 from knode.network.proxy.plan import published
 from knode.network.proxy.podports import Found, PodPorts
 from knode.network.proxy.ports import Ports
+from knode.network.proxy.route import Lead
 from knode.network.proxy.work import Work
 
 log = structlog.get_logger('knode.proxy')

@@ -8,9 +8,9 @@ from functools import partial
 from typing import NamedTuple
 
 from knode.network.proxy.choice import Choice
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import NOTHING, Frontend, Plan, Target
 from knode.network.proxy.onnode import NodePort
+from knode.network.proxy.route import Lead
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.udp import UdpPort

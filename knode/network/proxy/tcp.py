@@ -12,9 +12,9 @@ import socket
 from collections.abc import Callable
 
 from knode.network.proxy.dial import Dial
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import Address, Backend
 from knode.network.proxy.remote import Sink
+from knode.network.proxy.route import Lead
 from knode.network.proxy.sockets import BACKLOG, abort, gather
 from knode.network.proxy.work import CHUNK_BYTES, Work
 

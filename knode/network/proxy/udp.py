@@ -10,9 +10,9 @@ import contextlib
 import socket
 from typing import Protocol
 
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import Address, Backend
 from knode.network.proxy.remote import Channel
+from knode.network.proxy.route import Lead
 from knode.network.proxy.work import Work
 
 IDLE_S = 30.0

@@ -2,8 +2,8 @@
 
 The labels and the priority are those of kubeadm's control plane. Source: cmd/kubeadm/app/util/staticpod/utils.go.
 
-`kctl.local.runs` writes the records, and `knode.server.componentlogs` serves the logs. A pod is Ready from the moment
-that its process serves until it ends. Each further start counts as a restart.
+`kubeling.cluster.directory.runs` writes the records, and `knode.server.componentlogs` serves the logs.
+A pod is Ready from the moment that its process serves until it ends. Each further start counts as a restart.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.local.credentials import Leaf
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.comparison.scenarios.metrics import serving
 from scripts.comparison.scenarios.play import SCENARIOS, Scenario
 from scripts.comparison.scenarios.record import Pair, differences, pairs

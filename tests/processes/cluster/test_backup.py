@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from kctl.backup.file import contents
-from kctl.saved.file import SavedFile
+from kubeling.cluster.archives.backup.file import contents
+from kubeling.cluster.archives.saved.file import SavedFile
 from scripts.lab.cluster import LabCluster
 from scripts.lab.machines import ROOT, Lab
 from tests.support.containers.fixtures import ORDINARY

@@ -15,9 +15,9 @@ import psutil
 import pytest
 
 from kcore.env import Env
-from kctl.local.processes import survivors
 from kctl.verbs import cluster_run
 from knode.runtime import cgroups
+from kubeling.cluster.directory.processes import survivors
 from tests.support.clusters import command_line
 from tests.support.paths import ROOT
 

@@ -18,9 +18,9 @@ from pathlib import Path
 
 import pytest
 
+from kclient.blocking.errors import Refused
+from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
-from kctl.api.http import Http
-from kctl.errors import Refused
 from tests.support.certificates import Authority, pem
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.ports import free_ports

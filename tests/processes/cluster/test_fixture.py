@@ -37,7 +37,7 @@ def test_a_test_gets_a_cluster_that_does_not_outlive_it(tmp_path: Path, kill: st
         '-q',
         '-s',
         '-p',
-        'kctl.pytest_plugin',
+        'kubeling.pytest_plugin',
         '-p',
         'no:cacheprovider',
         str(tmp_path),

@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kctl.local.processes import survivors
+from kubeling.cluster.directory.processes import survivors
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
 from tests.support.waiting import until_sync

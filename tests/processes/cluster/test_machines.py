@@ -16,10 +16,10 @@ from functools import partial
 import psutil
 import pytest
 
+from kclient.blocking.errors import Refused, Unreachable
 from kcore import __version__
 from kcore.features.gates import DEFAULT
 from kcore.meta.objects import deleting, is_pod_ready, name_of
-from kctl.errors import Refused, Unreachable
 from scripts.chaos_runs.machines import Writer, failed, meanwhile
 from scripts.imports import PACKAGES
 from scripts.lab.cluster import LabCluster, until

@@ -104,7 +104,7 @@ def install(origin: object, environment: Path) -> None:
 
 def test_the_package_has_the_licence_the_example_and_its_version(wheel: Path) -> None:
     names = ZipFile(wheel).namelist()
-    assert 'kctl/examples/hello.yaml' in names
+    assert 'kubeling/cluster/examples/hello.yaml' in names
     assert {f.relative_to(ROOT).as_posix() for f in (ROOT / 'kapi/ui/static').rglob('*.*')} <= set(names)
     assert {f'kctl/manual/{page.relative_to(ROOT)}' for page in DOCS.rglob('*.md')} <= set(names)
     assert any(name.endswith('licenses/LICENSE') for name in names)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 
 from kcore.env import Env
-from kctl.local.layout import Layout
+from kubeling.cluster.settings.layout import Layout
 from tests.support.clusters import LocalCluster
 from tests.support.waiting import until_sync
 

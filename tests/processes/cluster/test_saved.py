@@ -10,8 +10,8 @@ import sys
 
 import pytest
 
-from kctl.saved import file
-from kctl.testing import Cluster, run
+from kubeling.cluster.archives.saved import file
+from kubeling.testing import Cluster, run
 from tests.support.clusters import LocalCluster
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.manual.pages import blocks

@@ -6,7 +6,7 @@ import json
 
 import psutil
 
-from kctl.local.processes import survivors
+from kubeling.cluster.directory.processes import survivors
 
 
 def test_pods_outlive_the_single_process_and_separate_processes_adopt_them(new_cluster):

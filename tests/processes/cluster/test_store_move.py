@@ -10,10 +10,10 @@ import sys
 
 import pytest
 
+from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.http import Http
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.api.http import Http
-from kctl.errors import Refused, Unreachable
 from scripts.chaos_runs.machines import meanwhile
 from scripts.lab.cluster import until
 from tests.support.clusters import command_line
@@ -24,8 +24,8 @@ pytestmark = [pytest.mark.needs('etcd'), pytest.mark.timeout(400)]
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 KILLED_BEFORE_THE_SWITCH = """
-import os, kctl.main, kctl.local.layout
-kctl.local.layout.Layout.save = lambda *_: os.kill(os.getpid(), 9)
+import os, kctl.main, kubeling.cluster.settings.layout
+kubeling.cluster.settings.layout.Layout.save = lambda *_: os.kill(os.getpid(), 9)
 kctl.main.main()
 """
 

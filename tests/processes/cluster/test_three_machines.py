@@ -24,15 +24,15 @@ import psutil
 import pytest
 
 from kclient.api import Client
+from kclient.blocking.http import Http
 from kclient.errors import AlreadyExists, Conflict, Forbidden, ServerFailed, Timeout, Unavailable
 from kclient.kubeconfig import load
 from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import condition_is, is_pod_ready, name_of
-from kctl.api.http import Http
-from kctl.local.layout import Layout
-from kctl.local.processes import STOPPING, running, survivors
+from kubeling.cluster.directory.processes import STOPPING, running, survivors
+from kubeling.cluster.settings.layout import Layout
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed, leaks
 from tests.support.paths import ROOT

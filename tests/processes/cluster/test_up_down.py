@@ -14,8 +14,8 @@ import psutil
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.local.layout import Layout
-from kctl.local.processes import running
+from kubeling.cluster.directory.processes import running
+from kubeling.cluster.settings.layout import Layout
 from tests.support.clusters import LocalCluster
 
 AGENT_RSS_BYTES_MAX = (64 if sys.version_info < (3, 12) else 78) * 2**20

@@ -5,7 +5,8 @@ from __future__ import annotations
 from kcore.contracts.programs import ENFORCE
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, SECRETS
-from kctl.local import credentials, pki
+from kubeling.cluster.pki import certificates as pki
+from kubeling.cluster.pki import credentials
 from tests.support.conformance.pods import says
 from tests.support.hush import hushed
 from tests.support.tenants.world import RESTRICTED

@@ -10,7 +10,8 @@ import sys
 from kclient.catchup import caught_up
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS, SERVICES
-from kctl.local import credentials, pki
+from kubeling.cluster.pki import certificates as pki
+from kubeling.cluster.pki import credentials
 from tests.support.conformance.pods import PATIENTLY, World
 from tests.support.containers.servers import VALIDATING, WEBHOOK, probed, refusal
 from tests.support.hush import hushed

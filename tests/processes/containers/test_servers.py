@@ -11,7 +11,8 @@ import pytest
 from kclient.catchup import caught_up
 from kcore.env import Env
 from kcore.meta.gvk import PODS, SECRETS, SERVICES
-from kctl.local import credentials, pki
+from kubeling.cluster.pki import certificates as pki
+from kubeling.cluster.pki import credentials
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.containers.servers import VALIDATING, WEBHOOK, patiently, probed, refusal
 from tests.support.hush import hushed

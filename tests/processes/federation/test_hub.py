@@ -11,15 +11,15 @@ from unittest.mock import patch
 import pytest
 
 from kclient.api import Client
+from kclient.blocking.errors import CommandError
 from kclient.kubeconfig import load
 from kcore.contracts.federation import ACCOUNT, EXPORTS, NAMESPACE, POLICIES, POLICY_ANNOTATION
 from kcore.contracts.programs import ENFORCE
 from kcore.env import Env
 from kcore.meta.objects import annotations_of, get_condition, labels_of, name_of
-from kctl.errors import CliError
-from kctl.federation import joining
-from kctl.federation.definitions import definition
-from kctl.testing import Cluster
+from kubeling.cluster.federation import joining
+from kubeling.cluster.federation.definitions import definition
+from kubeling.testing import Cluster
 from tests.support.federation.objects import export, on, policy, service, weighted
 from tests.support.paths import ROOT
 from tests.support.testing.objects import deployment, obj, pod_spec, script
@@ -229,7 +229,7 @@ async def test_wrong_joins_are_refused_and_credentials_are_renewed(cluster):
             (cluster, other, 'X', 'cannot name a member'),
             (other, plain, 'plain', 'member of another hub'),
         ):
-            with pytest.raises(CliError, match=message):
+            with pytest.raises(CommandError, match=message):
                 await join(hub, member, name)
         before = await cluster.get('secret/plain', namespace=NAMESPACE)
         cluster.clock.set(cluster.clock.now() + timedelta(days=10))
@@ -238,7 +238,7 @@ async def test_wrong_joins_are_refused_and_credentials_are_renewed(cluster):
 
         await plain.delete(f'clusterrolebinding/{ACCOUNT}')
         await cluster.eventually('member/plain', says('Ready', 'rejects the token'))
-        with pytest.raises(CliError, match='--force'):
+        with pytest.raises(CommandError, match='--force'):
             await joining.leave(cluster.client, 'plain')
         await join(cluster, plain, 'plain')
         await cluster.patch('member/plain', {'spec': {'id': 'replaced'}})

@@ -8,17 +8,21 @@ import sys
 import pytest
 
 UNUSED = {
-    'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography kapi',
-    'kctl.local.launch, kctl.local.configfile': 'aiohttp pydantic cryptography',
-    'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'cryptography kapi kcontrol kstore knode.pods',
+    'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kubeling.cluster.lifecycle.down': (
+        'aiohttp pydantic cryptography kapi'
+    ),
+    'kubeling.cluster.lifecycle.launch, kubeling.cluster.settings.configfile': 'aiohttp pydantic cryptography',
+    'kctl.verbs.cluster, kubeling.cluster.lifecycle.launch, kubeling.cluster.lifecycle.up': (
+        'cryptography kapi kcontrol kstore knode.pods'
+    ),
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
     'kstore.__main__': 'rich',
-    'kctl.testing': 'time_machine kstore h2 jsonschema_rs',
+    'kubeling.testing': 'time_machine kstore h2 jsonschema_rs',
 }
 REPORT = """
 import sys
 print(*sys.modules)
-if 'aiohttp' in sys.modules and not {'kctl.local.up', 'kctl.testing'} & sys.modules.keys():
+if 'aiohttp' in sys.modules and not {'kubeling.cluster.lifecycle.up', 'kubeling.testing'} & sys.modules.keys():
     assert not sys.modules['aiohttp.connector']._SSL_CONTEXT_VERIFIED.get_ca_certs()
 """
 

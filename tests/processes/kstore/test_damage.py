@@ -16,12 +16,12 @@ import pytest
 
 from kcore.env import Env
 from kcore.tasks import EXIT_DAMAGED
-from kctl.local.intact import has_data
 from kstore import datadir
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, Refused, StoreError
 from kstore.ops import backup
+from kubeling.cluster.directory.intact import has_data
 from tests.support.kstore.damage import overwrite
 from tests.support.waiting import until
 

@@ -7,7 +7,7 @@ import sys
 import psutil
 import pytest
 
-from kctl.local.processes import survivors
+from kubeling.cluster.directory.processes import survivors
 from scripts.lab.machines import ROOT, Lab
 
 pytestmark = pytest.mark.needs('lab')

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from kctl.testing import Cluster, run
+from kubeling.testing import Cluster, run
 from tests.support.testing.leftovers import nothing_remains
 from tests.support.testing.objects import deployment, pod_spec
 

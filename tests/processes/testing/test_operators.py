@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from kctl.testing import CommandFailed, UsageError
+from kubeling.testing import CommandFailed, UsageError
 from tests.support.testing.objects import obj, pod
 
 

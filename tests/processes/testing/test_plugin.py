@@ -174,7 +174,7 @@ def run_pytest(tmp_path):
             'pytest',
             *shlex.split(words),
             '-p',
-            'kctl.pytest_plugin',
+            'kubeling.pytest_plugin',
             '-p',
             'tests.support.testing.thread_switches',
         ]
@@ -208,7 +208,8 @@ def test_a_mistake_fails_its_test_and_shows_only_the_users_lines(run_pytest):
     assert 'RuntimeWarning' not in said
     reports = dict(re.findall(r'(?s)\n_+ (?:ERROR at setup of )?test_(\w+) _+\n(.*?)(?=\n_{3}|\n={3})', said))
     for name, text in {
-        'forgotten': "cluster.eventually('deployment/nope', 'Available')\nE   kctl.testing.errors.UsageError: event",
+        'forgotten': "cluster.eventually('deployment/nope', 'Available')\n"
+        'E   kubeling.testing.errors.UsageError: event',
         'budget': "resource='podz' matched nothing",
         'usage': 'does not exist',
         'timeout': 'was not met within 1s',
@@ -234,7 +235,7 @@ def test_an_interrupted_run_leaves_no_process(run_pytest, name, code):
 
 
 def test_an_unused_plugin_imports_no_cluster(run_pytest):
-    run_pytest('import sys\ndef test_it(): assert not {"kcore", "aiohttp", "kctl.testing"} & {*sys.modules}', '')
+    run_pytest('import sys\ndef test_it(): assert not {"kcore", "aiohttp", "kubeling.testing"} & {*sys.modules}', '')
 
 
 def test_an_option_runs_the_tests_of_clusters_on_several_releases(run_pytest):

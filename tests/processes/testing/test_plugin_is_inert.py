@@ -30,7 +30,8 @@ import sys
 
 def test_their_fixture(cluster):
     assert cluster == 'their own'
-    assert {name for name in sys.modules if name.startswith(('kctl.', 'kcore'))} == {'kctl.pytest_plugin', 'kctl.seeds'}
+    ours = {name for name in sys.modules if name.startswith(('kubeling.', 'kctl', 'kcore'))}
+    assert ours == {'kubeling.pytest_plugin', 'kubeling.seeds'}
 """
 
 
@@ -40,7 +41,7 @@ def run(folder: Path, plugin: str, tests: str) -> str:
     (folder / 'test_it.py').write_text(tests)
     env = {name: value for name, value in os.environ.items() if not name.startswith('PYTEST_')}
     env |= {'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1', 'PYTHONPATH': str(ROOT)}
-    argv = [sys.executable, '-m', 'pytest', '-q', '-rN', '-W', 'error', '-p', 'other', '-p', 'kctl.pytest_plugin']
+    argv = [sys.executable, '-m', 'pytest', '-q', '-rN', '-W', 'error', '-p', 'other', '-p', 'kubeling.pytest_plugin']
     done = subprocess.run(argv, cwd=folder, env=env, capture_output=True, text=True, check=False)
     return done.stdout + done.stderr
 

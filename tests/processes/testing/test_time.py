@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 
-from kctl.testing import run
+from kubeling.testing import run
 from tests.support.testing.day import day
 
 

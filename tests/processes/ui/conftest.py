@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
-from kctl.api.http import Http
 from scripts.lab.browser import chromium
 from tests.support.clusters import LocalCluster, port_bases
 from tests.support.paths import ROOT

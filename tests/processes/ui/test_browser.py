@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
+from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kcore.logql.fields import level
-from kctl.api.http import Http
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed
 from tests.support.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see

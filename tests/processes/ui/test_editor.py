@@ -7,7 +7,7 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
-from kctl.api.http import Http
+from kclient.blocking.http import Http
 from tests.support.ui.steps import SHOP, Visit, button, expected, go, retype, see
 
 pytestmark = [pytest.mark.needs('chromium'), pytest.mark.timeout(300)]

@@ -6,7 +6,7 @@ import pytest
 
 from kclient.errors import BadRequest, NotFound
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES
-from kctl.testing import Cluster, UsageError
+from kubeling.testing import Cluster, UsageError
 
 KEPT = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'kept', 'namespace': 'shop'}}
 

@@ -15,7 +15,7 @@ from kapi.storage.urls import open_storage
 from kcore.env import Env
 from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import DEPLOYMENTS
-from kctl.testing import Cluster
+from kubeling.testing import Cluster
 from tests.support.paths import TESTS
 from tests.support.releases import COMMITS
 

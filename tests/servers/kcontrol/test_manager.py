@@ -14,7 +14,7 @@ from kcontrol.config import ControlConfig
 from kcontrol.manager import run
 from kcore.meta.gvk import DEPLOYMENTS, LEASES, NAMESPACES, NODES, PODS, SERVICEACCOUNTS
 from kcore.tasks import stop
-from kctl.testing.site import MANAGER, SCHEDULER
+from kubeling.testing.site import MANAGER, SCHEDULER
 
 HOST = '127.255.0.9'
 """The manager's address on the simulated network."""

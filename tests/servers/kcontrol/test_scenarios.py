@@ -8,8 +8,8 @@ import pytest
 
 from kcontrol.kinds import DAEMONSETS
 from kcore.meta.objects import get_path
-from kctl.testing import Cluster
-from kctl.testing.runner import run
+from kubeling.testing import Cluster
+from kubeling.testing.runner import run
 from scripts.comparison.scenarios.play import SCENARIOS
 from scripts.comparison.scenarios.record import pairs, record
 from scripts.comparison.scenarios.stage import perform

@@ -7,7 +7,7 @@ import pytest
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import condition_is
 from kcore.meta.times import format_time
-from kctl.testing import Cluster
+from kubeling.testing import Cluster
 from tests.support.plane import Nodes, run_virtually
 
 

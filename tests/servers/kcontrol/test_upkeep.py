@@ -35,7 +35,7 @@ from kcore.meta.gvk import (
 )
 from kcore.meta.objects import annotations_of, get_condition, get_path, labels_of, name_of
 from kcore.meta.times import format_time
-from kctl.testing.site import SCHEDULER
+from kubeling.testing.site import SCHEDULER
 from tests.support import certificates
 from tests.support.hush import MARK
 

@@ -11,7 +11,7 @@ import pytest
 from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, TYPE
 from kcore.meta.objects import labels_of
 from kcore.meta.times import format_time
-from kctl.testing import Cluster
+from kubeling.testing import Cluster
 from tests.support.damage import YEAR_S, WrongClock
 from tests.support.testing.objects import obj, pod, pod_spec, script
 

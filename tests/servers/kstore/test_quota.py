@@ -11,7 +11,7 @@ import pytest
 
 from kcore.network.grpc.status import GrpcError
 from kstore.ops.cli import main
-from tests.support.kstore.door.simulated import simulated
+from tests.support.kstore.etcdapi.simulated import simulated
 
 
 @simulated(quota_mb=0, compact_age_s=0, compact_count=0)

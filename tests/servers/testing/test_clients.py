@@ -14,8 +14,8 @@ from dataclasses import replace
 
 import pytest
 
-from kctl.testing import Cluster, UsageError
-from kctl.testing.clients import library, selection
+from kubeling.testing import Cluster, UsageError
+from kubeling.testing.clients import library, selection
 from scripts.imports import ROOT
 from tests.support.testing.objects import obj, pod
 
@@ -107,7 +107,7 @@ async def test_kopf_retries_in_virtual_time_and_its_end_spares_the_cluster(clust
 
 def library_of(name: str) -> library.Library:
     importlib.import_module(name)
-    return importlib.import_module(f'kctl.testing.clients.{name}').LIBRARY
+    return importlib.import_module(f'kubeling.testing.clients.{name}').LIBRARY
 
 
 @pytest.mark.parametrize('name', NAMES)

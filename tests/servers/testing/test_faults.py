@@ -9,7 +9,7 @@ import pytest
 
 from kclient.errors import ApiError, Conflict
 from kcore.meta.gvk import CONFIGMAPS
-from kctl.testing import UsageError
+from kubeling.testing import UsageError
 from tests.support.testing.objects import obj, pod, pod_spec
 
 ON_ONE = pod_spec(nodeName='node-1')

@@ -7,7 +7,7 @@ import gc
 
 import pytest
 
-from kctl.testing import Cluster, UsageError
+from kubeling.testing import Cluster, UsageError
 from tests.support.testing.leftovers import nothing_remains
 from tests.support.testing.objects import pod, pod_spec
 

@@ -10,8 +10,8 @@ from datetime import timedelta
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS
-from kctl.testing import Cluster, UsageError, run
-from kctl.testing.vocabulary import steps_of
+from kubeling.testing import Cluster, UsageError, run
+from kubeling.testing.vocabulary import steps_of
 from tests.support.testing.objects import SITES, deployment, obj
 
 BRIEF = {'within': 1}

@@ -14,8 +14,8 @@ from kclient.errors import ApiError, Forbidden
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.network.serving import serving
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from tests.support.testing.objects import deployment, obj, pod, pod_spec
 
 

@@ -7,8 +7,8 @@ import inspect
 import pytest
 
 from kclient.api import Client
-from kctl.testing.clock import Clock
-from kctl.testing.synchronous import SyncClient, SyncClock, SyncCluster
+from kubeling.testing.clock import Clock
+from kubeling.testing.synchronous import SyncClient, SyncClock, SyncCluster
 
 CLASS = inspect.getsource(SyncCluster)
 

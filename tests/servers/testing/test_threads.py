@@ -14,8 +14,8 @@ from contextlib import closing
 import pytest
 
 from kcore.sim.loop import HOST
-from kctl.testing import Cluster, core, run
-from kctl.testing.runner import Runner
+from kubeling.testing import Cluster, core, run
+from kubeling.testing.runner import Runner
 from tests.support.testing.objects import obj
 
 

@@ -12,8 +12,8 @@ import pytest
 from kclient.errors import NotFound
 from kcore.meta.gvk import CONFIGMAPS, CRDS, Resource
 from kcore.meta.times import parse_time
-from kctl.seeds import SEEDS
-from kctl.testing import Cluster, UsageError
+from kubeling.seeds import SEEDS
+from kubeling.testing import Cluster, UsageError
 from tests.support.kapi.crd.fixtures import definition
 from tests.support.testing.objects import AUTOSCALER, REQUESTS, deployment, obj, pod, set_load
 

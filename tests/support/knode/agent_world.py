@@ -15,7 +15,8 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kcore.env import Env
 from kcore.meta.gvk import NODES
-from kctl.local import credentials, pki
+from kubeling.cluster.pki import certificates as pki
+from kubeling.cluster.pki import credentials
 from tests.support.paths import ROOT
 from tests.support.ports import free_port
 

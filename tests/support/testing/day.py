@@ -7,7 +7,7 @@ import sys
 from kclient.informer import Informer
 from kcore import tasks
 from kcore.meta.gvk import EVENTS
-from kctl.testing import Cluster, run
+from kubeling.testing import Cluster, run
 from tests.support.testing.objects import AUTOSCALER, REQUESTS, cronjob, deployment, set_load
 
 

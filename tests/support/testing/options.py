@@ -9,7 +9,7 @@ AS_A_USER = (
     '-p',
     'no:kubeling',
     '-p',
-    'kctl.pytest_plugin',
+    'kubeling.pytest_plugin',
     '-p',
     'tests.support.testing.thread_switches',
 )

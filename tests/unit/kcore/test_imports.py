@@ -13,7 +13,7 @@ import pytest
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
 
 
 def define(options):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import click
 
 from kcore.features.table import GATES
-from kctl.local.components import ENTRIES
 from kctl.main import cli
 from kctl.manual import commands
+from kubeling.cluster.settings.components import ENTRIES
 from tests.support.manual.pages import DOCS, text_of
 
 

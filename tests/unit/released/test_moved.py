@@ -7,6 +7,7 @@ from importlib import import_module
 import pytest
 
 import kcore.released
+import kctl
 import knode
 from scripts.imports import PACKAGES, ROOT, module_files
 
@@ -21,13 +22,16 @@ RELEASED = {
     'knode.pods.volumes': 'knode.volumes.payload',
     'knode.pods.volumes.types': 'knode.volumes.types.volume',
     'knode.standins': 'knode.images.hello',
+    'kubeling': 'kctl.pytest_plugin',
+    'kubeling.testing': """
+        kctl.testing.clock kctl.testing.faults kctl.testing.machine kctl.testing.nodes kctl.testing.stores""",
 }
 """For each of today's folders, the old paths of modules in it."""
 MOVED = {old: f'{folder}.{old.rpartition(".")[2]}' for folder, paths in RELEASED.items() for old in paths.split()}
 
 
 def test_the_listed_paths_are_all_that_are_kept_and_no_file_hides_one() -> None:
-    assert {old: new for old, new in (kcore.released.MOVED | knode.MOVED).items() if new} == MOVED
+    assert {old: new for old, new in (kcore.released.MOVED | kctl.MOVED | knode.MOVED).items() if new} == MOVED
     assert not [name for package in PACKAGES for name in module_files(ROOT, package) if name in MOVED]
 
 

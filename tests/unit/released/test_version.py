@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from kcore import __version__
-from kctl.machines.versions import Release, obstacle
+from kubeling.cluster.machines.versions import Release, obstacle
 from tests.support.releases import COMMITS
 
 LAST = list(COMMITS)[-1]

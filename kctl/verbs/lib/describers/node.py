@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from kclient.blocking.errors import Refused
 from kcore.meta.gvk import LEASES, PODS
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import Side, in_integers, pod_total
-from kctl.errors import Refused
 from kctl.verbs.lib.describers import related
 from kctl.verbs.lib.describers.page import Page, when
 from kctl.verbs.lib.session import Session

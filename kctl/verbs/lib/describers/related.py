@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from kclient.blocking.errors import Refused
 from kcore.meta import selectors
 from kcore.meta.gvk import EVENTS, PODS, Resource
 from kcore.meta.objects import Obj
-from kctl.errors import Refused
 from kctl.verbs.lib.session import Session
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kapi.release.apis import BUILT_IN, OPTIONAL_GROUPS
-from kctl.testing import Cluster
+from kubeling.testing import Cluster
 
 REVIEWS = 'authentication.k8s.io/v1beta1/selfsubjectreviews'
 

@@ -10,9 +10,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from kctl.local.processes import survivors
 from kctl.main import cli
 from kctl.terminal import FINISH, ONLY_PRINT
+from kubeling.cluster.directory.processes import survivors
 from scripts.lab.localcluster import OFFLINE
 from tests.support.commands import HEEDING
 from tests.support.servers import serving

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from kcore.meta.objects import get_condition
-from kctl.testing import Cluster, Container
+from kubeling.testing import Cluster, Container
 from tests.support.conformance.controllers.workloads import template
 
 pytestmark = pytest.mark.kubeling

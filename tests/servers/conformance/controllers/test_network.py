@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, ENDPOINTSLICES, NAMESPACES, SERVICES
-from kctl.testing.site import API
+from kubeling.testing.site import API
 
 conformance = pytest.mark.conformance
 

@@ -11,7 +11,7 @@ import pytest
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore.meta.gvk import EVENTS, NODES, PODS, REPLICASETS, Resource
 from kcore.meta.objects import condition_is, deleting, get_condition, name_of
-from kctl.testing.site import SCHEDULER
+from kubeling.testing.site import SCHEDULER
 from tests.support.conformance.controllers.workloads import bare_pod, workload
 
 conformance = pytest.mark.conformance

@@ -23,8 +23,8 @@ from kapi.authn.remote import from_kubeconfig
 from kapi.config import ApiConfig
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from tests.support.hush import MARK
 from tests.support.wire import awkward_json, server
 

@@ -10,9 +10,9 @@ import aiohttp
 import pytest
 from yarl import URL
 
+from kclient.blocking.errors import CommandError
 from kclient.kubeconfig import ClientConfig
-from kctl.api.gateway import Gateway
-from kctl.errors import CliError
+from kctl.verbs.lib.gateway import Gateway
 
 BROWSER = {'User-Agent': 'Mozilla/5.0'}
 ELSEWHERE = {'Origin': 'http://127.0.0.1:1'}
@@ -87,5 +87,5 @@ async def test_a_login_code_can_be_exchanged_for_the_token_once(local: SimpleNam
 
 
 async def test_a_port_in_use_is_reported(local: SimpleNamespace) -> None:
-    with pytest.raises(CliError, match=f'port {local.port}: Address already in use'):
+    with pytest.raises(CommandError, match=f'port {local.port}: Address already in use'):
         await Gateway(local.config).listening(local.port).__aenter__()

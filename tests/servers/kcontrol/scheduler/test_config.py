@@ -2,7 +2,7 @@
 
 import pytest
 
-from kctl.testing import Cluster, UsageError
+from kubeling.testing import Cluster, UsageError
 from tests.support.paths import ROOT
 
 

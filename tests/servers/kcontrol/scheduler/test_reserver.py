@@ -5,7 +5,7 @@ import pytest
 from kclient.errors import Conflict
 from kcore.meta.devices import FINALIZER, RESOURCECLAIMS, results_of
 from kcore.meta.objects import get_condition, name_of
-from kctl.testing import Cluster
+from kubeling.testing import Cluster
 from tests.support.devices import DRIVER, claim, device, device_class, device_slice, gpus, using, wish
 
 pytestmark = pytest.mark.kubeling

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from kclient.blocking.errors import Unreachable
+from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
-from kctl.api.http import Http
-from kctl.errors import Unreachable
 from kctl.verbs.lib.session import Flags, Session
 from tests.support.servers import serving
 

@@ -7,8 +7,8 @@ import json
 
 import pytest
 
+from kclient.blocking.jointokens import publish, token_secrets
 from kcore.contracts.jointoken import SIGNATURE, JoinToken, vouched
-from kctl.api.jointokens import publish, token_secrets
 from kctl.verbs import token
 from kctl.verbs.lib.session import Flags, Session
 from kctl.verbs.lib.watching import states

@@ -20,11 +20,11 @@ from kcore.contracts import simulation
 from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, EVENTS, LEASES, NODES, PODS, SECRETS, SERVICES
 from kcore.meta.objects import get_path, is_pod_ready, name_of
-from kctl.local.progress import Progress
-from kctl.local.simulated import delete_surplus
 from knode.fleet.life import Life
 from knode.network.proxy.plan import usable_addresses
 from knode.pods.statuses import _Reported
+from kubeling.cluster.lifecycle.simulated import delete_surplus
+from kubeling.cluster.reports.progress import Progress
 from scripts.lab.localcluster import workload
 from tests.support.knode.fleet.simulator import with_fleet
 

@@ -9,8 +9,8 @@ from unittest.mock import Mock
 import pytest
 
 from kcore.tasks import start_detached, stop
-from kctl.testing import Cluster
 from knode.pods.statuses import Statuses
+from kubeling.testing import Cluster
 from tests.support.testing import objects
 
 READY = {'type': 'Ready', 'status': 'True', 'lastProbeTime': None}

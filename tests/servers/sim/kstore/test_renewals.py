@@ -10,7 +10,7 @@ import pytest
 from kstore.command import Action, Command
 from kstore.member.leasekeeper import PROOF_S
 from kstore.wire import Op, split_result
-from tests.support.kstore.door.simulated import simulated
+from tests.support.kstore.etcdapi.simulated import simulated
 
 LEASE, TTL_S = 7, 2
 

@@ -22,7 +22,7 @@ from kcore import tasks
 from kcore.meta.times import format_micro
 from kcore.network import http
 from kcore.sim import World
-from kctl.testing.world import InlineDisk
+from kubeling.testing.world import InlineDisk
 from tests.support.damage import WrongClock
 from tests.support.kapi.fixtures import Api
 

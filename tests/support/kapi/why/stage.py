@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kctl.explanations import lines
-from kctl.testing import Cluster
+from kubeling.testing import Cluster
+from kubeling.text.explanations import lines
 
 PROBE = {'httpGet': {'path': '/healthz', 'port': 8080}}
 WEB = {'matchLabels': {'app': 'web'}}

@@ -15,9 +15,9 @@ import pytest
 from kapi.app import run as run_api
 from kapi.config import ApiConfig
 from kcore.env import Env
-from kctl.local.credentials import Leaf, kubeconfig
-from kctl.local.pki import Authority
 from kctl.main import main
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from tests.support.ports import free_port
 
 Kctl = Callable[..., SimpleNamespace]

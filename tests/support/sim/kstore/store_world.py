@@ -20,9 +20,9 @@ from kcore.sim import Host, World
 from kcore.sim.disk import LATENCY_S
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
-from kstore.door.entrance import Entrance
 from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend
+from kstore.etcdapi.entrance import Entrance
 from kstore.member.member import Member
 from kstore.mvcc.watch import HISTORY_RECORDS
 from kstore.raft.confchange import ConfChange, Op

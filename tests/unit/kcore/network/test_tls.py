@@ -12,8 +12,8 @@ import pytest
 
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, Identity, trouble
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 
 SERVER, CLIENT = Leaf('server', 'server', serves=('127.0.0.1',)), Leaf('client', 'client')
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from kclient.blocking.errors import CommandError
 from kcore.env import Env
-from kctl.errors import CliError
 from kctl.verbs.agent import join_token, names
 
 
@@ -16,9 +16,9 @@ def test_a_join_token_comes_from_a_flag_or_from_a_file_and_never_from_both(tmp_p
     file.write_text('abcdef.0123456789abcdef\n')
     assert join_token('', file, env) == 'abcdef.0123456789abcdef'
     assert (join_token('x', None, env), join_token('', None, env)) == ('x', '')
-    with pytest.raises(CliError, match='exclude each other'):
+    with pytest.raises(CommandError, match='exclude each other'):
         join_token('x', file, env)
-    with pytest.raises(CliError, match=r'--token-file: .*No such file'):
+    with pytest.raises(CommandError, match=r'--token-file: .*No such file'):
         join_token('', tmp_path / 'none', env)
 
 

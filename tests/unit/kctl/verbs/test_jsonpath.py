@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kctl.api import jsonpath
-from kctl.errors import CliError
+from kclient.blocking import jsonpath
+from kclient.blocking.errors import CommandError
 
 LIST = {
     'items': [
@@ -55,5 +55,5 @@ def test_a_jsonpath_template_renders_the_expected_text(template, text):
 
 @pytest.mark.parametrize('template', ['{.items', '{end}', '{.items[x]}', '{.items[9]}', '{.a b}', '{.items[?(]}'])
 def test_a_broken_template_is_an_error(template):
-    with pytest.raises(CliError):
+    with pytest.raises(CommandError):
         jsonpath.render(template, LIST)

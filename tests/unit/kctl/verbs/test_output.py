@@ -5,17 +5,16 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from kclient.blocking.errors import CommandError, Refused
 from kctl import printers
-from kctl.durations import seconds
-from kctl.errors import CliError, Refused
 from kctl.verbs.lib.describers.generic import words
 from kctl.verbs.lib.describers.page import tabulate
+from kubeling.text.columns import aligned
+from kubeling.text.durations import seconds
 
 
 def test_columns_are_three_blanks_apart_and_at_least_six_wide():
-    assert (
-        printers.aligned([['A', 'LONGER', 'Z'], ['abcdefgh', 'x', '']]) == 'A          LONGER   Z\nabcdefgh   x        '
-    )
+    assert aligned([['A', 'LONGER', 'Z'], ['abcdefgh', 'x', '']]) == 'A          LONGER   Z\nabcdefgh   x        '
 
 
 def test_a_watch_keeps_its_columns_and_prints_the_header_once():
@@ -65,7 +64,7 @@ def test_durations_are_parsed_into_seconds(text, value):
 
 @pytest.mark.parametrize('text', ['', 'x', '5 s', '1w'])
 def test_a_wrong_duration_is_an_error(text):
-    with pytest.raises(CliError, match='invalid duration'):
+    with pytest.raises(CommandError, match='invalid duration'):
         seconds(text)
 
 

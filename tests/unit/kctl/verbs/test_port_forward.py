@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kctl.errors import CliError
+from kclient.blocking.errors import CommandError
 from kctl.verbs.port_forward import Forward, parse
 
 POD = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'ports': [{'name': 'http', 'containerPort': 8080}]}]}}
@@ -34,5 +34,5 @@ def test_ports_are_numbers_or_names(text, service, local, remote):
     ('text', 'service'), [('a:80', None), ('99999', None), ('none', None), (':1', SERVICE), ('0:0', None)]
 )
 def test_an_invalid_port_is_reported(text, service):
-    with pytest.raises(CliError):
+    with pytest.raises(CommandError):
         parse(text, POD, service)

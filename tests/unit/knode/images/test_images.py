@@ -11,11 +11,11 @@ import pytest
 
 from kcore.metrics import render
 from kcore.sim import World as SimWorld
-from kctl.testing.world import InlineDisk
 from knode.images.collector import GcPolicy, ImageCollector, excess
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError, InvalidImageName
 from knode.pods.metrics import KubeletMetrics
+from kubeling.testing.world import InlineDisk
 
 
 @pytest.fixture

@@ -8,10 +8,10 @@ import pytest
 
 from kcore import routine
 from kcore.sim import World
-from kctl.testing.rig import VirtualNode
 from knode.images.arrivals import Arrivals, Waiter
 from knode.images.catalogue import Image
 from knode.node.errors import ImageError
+from kubeling.testing.rig import VirtualNode
 
 NAME = 'localhost:5001/app:1'
 

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 
 from kcore.metrics import render
-from kctl.testing.rig import VirtualNode
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageGcFailed
 from knode.node.thresholds import Amount, Level, Threshold, thresholds
@@ -16,6 +15,7 @@ from knode.pods.eviction.manager import EvictionManager
 from knode.pods.eviction.plan import State, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.stats.model import Snapshot, Use
 from knode.runtime import disk
+from kubeling.testing.rig import VirtualNode
 
 MI = 1 << 20
 HARD = thresholds('memory.available<100Mi', '', '', '')

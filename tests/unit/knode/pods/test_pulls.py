@@ -9,10 +9,10 @@ import json
 import pytest
 
 from kcore.features.gates import gates_of
-from kctl.testing.rig import VirtualNode
 from knode.images.catalogue import Image
 from knode.node.errors import RegistryRefused
 from knode.pods.pulls import duration
+from kubeling.testing.rig import VirtualNode
 
 ABOUT_IMAGES = ('Pulling', 'Pulled', 'Failed', 'BackOff', 'ImageStandIn')
 PRESENT = 'already present on machine and can be accessed by the pod'

@@ -7,13 +7,13 @@ import asyncio
 import pytest
 
 from kcore.features.gates import gates_of
-from kctl.testing.rig import VirtualNode
 from knode.pods.environment import Downward, resource_value
 from knode.pods.model import Start
 from knode.pods.plan import decide
 from knode.pods.resources import memory_limit, oom_score
 from knode.pods.status import obsolete
 from knode.pods.watchdog import Watchdog
+from kubeling.testing.rig import VirtualNode
 
 
 @pytest.fixture

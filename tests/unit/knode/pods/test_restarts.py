@@ -8,11 +8,11 @@ from dataclasses import replace
 import pytest
 
 from kcore.features.gates import gates_of
-from kctl.testing.rig import VirtualNode
 from knode.pods.model import Start, Stop
 from knode.pods.phase import phase
 from knode.pods.plan import decide
 from knode.pods.restarts import RESTARTING, with_round
+from kubeling.testing.rig import VirtualNode
 
 ALL = 'RestartAllContainers'
 

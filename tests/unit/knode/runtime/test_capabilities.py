@@ -10,12 +10,12 @@ from unittest.mock import Mock
 import pytest
 
 from kcore.contracts.capabilities import ANNOTATION
-from kctl.local.capabilities import tables
 from knode.node.linux.userns import Ids
 from knode.runtime import capabilities
 from knode.runtime.capabilities import encoded, table
 from knode.runtime.driver import Capabilities
 from knode.runtime.shim import probe
+from kubeling.cluster.reports.capabilities import tables
 
 NO_NAMESPACE = dict.fromkeys(('mounts', 'pids', 'network'), 'no user namespace')
 

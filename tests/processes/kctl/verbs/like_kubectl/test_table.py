@@ -13,7 +13,7 @@ import pytest
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.testing import Cluster
+from kubeling.testing import Cluster
 from tests.support.kctl.verbs.like_kubectl import files, rig
 from tests.support.kctl.verbs.like_kubectl.rig import Lane, Outcome, Row
 from tests.support.waiting import until_sync

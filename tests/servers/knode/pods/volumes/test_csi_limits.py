@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kcore.meta.gvk import CSIDRIVERS, CSINODES, NODES
-from kctl.testing import Cluster
 from knode.pods.csi import protocol
 from knode.pods.csi.plugins import Plugins
+from kubeling.testing import Cluster
 
 
 @pytest.mark.kubeling

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from kclient.blocking.discovery import discover
+from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kcore import goyaml
 from kcore.meta.objects import Obj
-from kctl.api.discovery import discover
-from kctl.api.http import Http
 from kctl.main import main
 from kctl.verbs.lib.targets import PAGE
 from tests.support.kctl.verbs.like_kubectl import files

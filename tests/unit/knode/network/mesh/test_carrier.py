@@ -18,8 +18,6 @@ from kclient.informer import Store
 from kcore.contracts.ingress import LABELS
 from kcore.env import Env
 from kcore.network.tls import Identity
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
 from knode.network.mesh import ingress, offers
 from knode.network.mesh.carrier import Carrier
 from knode.network.mesh.frames import HEAD, PAYLOAD_BYTES_MAX, WINDOW_BYTES, BadFrame, Kind, Open, Reader
@@ -30,6 +28,8 @@ from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.sockets import abort
 from knode.network.proxy.work import Work
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, NET, POD, VIP
 from tests.support.waiting import until
 

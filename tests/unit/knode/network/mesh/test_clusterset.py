@@ -18,8 +18,6 @@ from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES
 from kcore.network.tls import Identity
 from kcore.tasks import start_detached, stop
-from kctl.local.credentials import Leaf
-from kctl.local.pki import Authority
 from knode.network.mesh.clusterset import ClusterSet
 from knode.network.mesh.frames import HEAD, Kind, Open
 from knode.network.proxy.dial import Dial
@@ -27,6 +25,8 @@ from knode.network.proxy.model import Backend
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.proxier import SERVICE_INDEX, service_of
 from knode.network.proxy.work import Work
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, POD
 from tests.support.testing.objects import obj
 

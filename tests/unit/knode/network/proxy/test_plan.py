@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from kcore.contracts.ingress import LABELS
 from knode.network.proxy.choice import Choice
-from knode.network.proxy.lead import Lead
 from knode.network.proxy.model import Backend, Frontend
 from knode.network.proxy.plan import Facts, host_ports, near, plan
+from knode.network.proxy.route import Lead
 from tests.support.cost import steps
 from tests.support.knode.network.proxy.objects import IP, PORT, endpoint, piece, service
 

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from kcore.tasks import start_detached, stop
-from kctl.testing.rig import VirtualNode
+from kubeling.testing.rig import VirtualNode
 from tests.support.knode.pods.volumes.fixtures import content
 
 

@@ -1,0 +1,54 @@
+"""The conditions of `kubectl wait --for`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kclient.blocking import jsonpath
+from kclient.blocking.errors import CommandError
+from kcore.meta.objects import Obj, status_of
+
+
+def predicate(text: str) -> Callable[[Obj | None], bool]:
+    """Parse a `--for` condition into a predicate, which gets the object or None if it is missing.
+
+    Raises CommandError.
+    """
+    form, _, rest = text.partition('=')
+    match form.lower():
+        case 'delete':
+            return lambda obj: obj is None
+        case 'create':
+            return lambda obj: obj is not None
+        case 'condition' if rest:
+            name, equals, value = rest.partition('=')
+            return lambda obj: obj is not None and _has(obj, name, value if equals else 'true')
+        case 'jsonpath' if rest:
+            end = max(rest.rfind('}' if '}' in rest else ']'), 0)  # a filter has equal signs of its own
+            tail, equals, value = rest[end:].partition('=')
+            if equals and not value.strip('\'"'):
+                example = "--for=jsonpath='{.status.readyReplicas}'=3"
+                raise CommandError(f'jsonpath wait has to have a value after equal sign, like {example}')
+            return lambda obj: obj is not None and _field(obj, jsonpath.relaxed(rest[:end] + tail), value)
+        case _:
+            raise CommandError(f'unrecognized condition: "{text}"')
+
+
+def _has(obj: Obj, name: str, value: str) -> bool:
+    """Whether the object has the condition.
+
+    One that was observed before the latest change of the spec does not count.
+    """
+    for condition in status_of(obj).get('conditions') or ():
+        if str(condition.get('type')).lower() == name.lower():
+            seen = condition.get('observedGeneration') or (obj['status'].get('observedGeneration') or 0)
+            stale = seen and seen < (obj['metadata'].get('generation') or 0)
+            return not stale and str(condition.get('status')).lower() == value.lower()
+    return False
+
+
+def _field(obj: Obj, path: str, value: str) -> bool:
+    found = jsonpath.find(path, obj)
+    if not value:
+        return bool(found)
+    return len(found) == 1 and jsonpath.render(f'{{{path}}}', obj) == value.strip('\'"')

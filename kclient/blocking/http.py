@@ -1,0 +1,268 @@
+"""HTTP for a command that lives for a second: synchronous, standard library only.
+
+`kclient` serves long-lived processes; importing its asynchronous stack costs more time than a whole `kctl get` should.
+Requests go to the first server that accepts a connection; 429 is retried as often as the server asks, a few times.
+"""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import json
+import re
+import select
+import socket
+import ssl
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+from kclient.blocking.errors import Unreachable, refusal
+from kclient.kubeconfig import ClientConfig
+from kclient.proxies import proxy_for
+from kcore import __version__
+from kcore.contracts import causes
+from kcore.meta.objects import Obj
+
+Headers = tuple[tuple[str, str], ...]
+
+CONNECT_S = 5.0
+"""A server that takes longer to accept a connection is given up."""
+ANSWER_S = 60.0
+"""Longest silence of the server before a command gives up; streams have no such limit."""
+TRIES_MAX = 5
+"""Most attempts of a request that is answered with 429."""
+RETRY_AFTER_MAX_S = 10.0
+JSON = 'application/json'
+
+
+class Http:
+    """An HTTP client for one cluster. Raises Refused for a status of 400 and above, and Unreachable for no answer."""
+
+    def __init__(self, config: ClientConfig, headers: Iterable[tuple[str, str]]) -> None:
+        self.config = config
+        self.why_refused: Callable[[], str] = lambda: ''
+        """Gives the sentence that explains a refused connection, if the cause is known."""
+        self.headers: Headers = (*headers, *((('Authorization', f'Bearer {config.token}'),) if config.token else ()))
+        """The headers of every request. A name may occur several times."""
+        self._tls = config.ssl_context()
+        self._warned: set[str] = set()
+        self._kept: http.client.HTTPConnection | None = None
+        self.server = config.servers[0]
+        """The server of the last connection."""
+
+    def close(self) -> None:
+        if self._kept is not None:
+            self._kept.close()
+
+    def get(self, path: str, params: Mapping[str, Any] | None = None, *, accept: str = JSON) -> Obj:
+        return self.call('GET', path, params, headers={'Accept': accept})
+
+    def call(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, Any] | None = None,
+        body: Any = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Obj:
+        """Send a request and return the decoded JSON answer."""
+        raw = self.raw(method, path, params, body, headers)
+        try:
+            decoded = json.loads(raw)
+        except ValueError:
+            raise Unreachable(f'{method} {path}: the server did not answer with JSON') from None
+        return decoded if isinstance(decoded, dict) else {'items': decoded}
+
+    def raw(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, Any] | None = None,
+        body: Any = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> bytes:
+        for attempt in range(TRIES_MAX):
+            connection = self._connection()
+            try:
+                response = self._send(connection, method, self._url(path, params), body, headers)
+                raw = response.read()
+            except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+                connection.close()
+                self._kept = None
+                if method == 'GET' and attempt == 0:  # anything else may have been done
+                    continue
+                raise Unreachable(f'{method} {path}: {_why(e)}') from None
+            if response.status == 429 and response.getheader('Retry-After') and attempt < TRIES_MAX - 1:
+                asked = response.getheader('Retry-After', '1')
+                threading.Event().wait(min(RETRY_AFTER_MAX_S, float(asked) if asked.isdigit() else 1.0))
+                continue
+            self._warn(response)
+            if response.status >= 400:
+                raise refusal(response.status, raw)
+            return raw
+        raise Unreachable(f'{method} {path}: the server closed the connection')
+
+    def _warn(self, response: http.client.HTTPResponse) -> None:
+        """Print each of the server's warnings once, as kubectl does."""
+        for header in response.headers.get_all('Warning') or ():
+            match = re.match(r'299 \S+ "(.*)"', header.encode('latin-1').decode(errors='replace'))
+            if match and header not in self._warned:
+                self._warned.add(header)
+                print('Warning:', re.sub(r'\\(.)', r'\1', match[1]), file=sys.stderr, flush=True)
+
+    def stream(
+        self,
+        path: str,
+        params: Mapping[str, Any] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: Any = None,
+        *,
+        silence_s: float | None = None,
+    ) -> Iterator[bytes]:
+        """Chunks as they arrive, until the server ends the answer. With a body the request is a POST."""
+        connection, method = self._open(), 'GET' if body is None else 'POST'
+        try:
+            response = self._send(connection, method, self._url(path, params), body, headers)
+            if response.status >= 400:
+                raise refusal(response.status, response.read())
+            if connection.sock is not None:
+                connection.sock.settimeout(silence_s)
+            while chunk := response.read1(65_536):
+                yield chunk
+        except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+            raise Unreachable(f'{method} {path}: {_why(e)}') from None
+        finally:
+            connection.close()
+
+    def wait_for(self, path: str, params: Mapping[str, Any], *, within_s: float) -> None:
+        """Get a path whose answer may take longer than ANSWER_S, and discard its body."""
+        connection = self._open()
+        try:
+            connection.sock.settimeout(within_s)
+            response = self._send(connection, 'GET', self._url(path, params), None, None)
+            if response.status >= 400:
+                raise refusal(response.status, response.read())
+        except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+            raise Unreachable(f'GET {path}: {_why(e)}') from None
+        finally:
+            connection.close()
+
+    def lines(
+        self, path: str, params: Mapping[str, Any] | None = None, *, accept: str = JSON, body: Any = None
+    ) -> Iterator[bytes]:
+        """The stream cut at newlines (watch frames)."""
+        rest = b''
+        for chunk in self.stream(path, params, {'Accept': accept}, body):
+            *whole, rest = (rest + chunk).split(b'\n')
+            yield from (line for line in whole if line.strip())
+
+    def _send(
+        self,
+        connection: http.client.HTTPConnection,
+        method: str,
+        url: str,
+        body: Any,
+        headers: Mapping[str, str] | None,
+    ) -> http.client.HTTPResponse:
+        chunked = isinstance(body, Iterator)
+        data = body if body is None or chunked or isinstance(body, bytes) else json.dumps(body).encode()
+        if chunked:
+            content = {'Content-Type': 'application/octet-stream', 'Transfer-Encoding': 'chunked'}
+        else:
+            content = {'Content-Type': JSON, 'Content-Length': str(len(data))} if data is not None else {}
+        connection.putrequest(method, url, skip_accept_encoding=True)
+        for name, value in (*self.headers, *{**content, **(headers or {})}.items()):
+            connection.putheader(name, value.encode(errors='surrogateescape'))
+        connection.endheaders(data, encode_chunked=chunked)
+        return connection.getresponse()
+
+    def _connection(self) -> http.client.HTTPConnection:
+        """The kept connection, or a new one if the server has closed it meanwhile."""
+        if self._kept is None or self._kept.sock is None or _readable(self._kept.sock):
+            self.close()
+            self._kept = self._open()
+        return self._kept
+
+    def _url(self, path: str, params: Mapping[str, Any] | None) -> str:
+        """The request's URL path, below any path in the server's own URL."""
+        return urlsplit(self.server).path + _url(path, params)
+
+    def _open(self) -> http.client.HTTPConnection:
+        problem = ''
+        for server in self.config.servers:
+            url = urlsplit(server)
+            host, port = url.hostname or '', url.port or (443 if url.scheme == 'https' else 80)
+            try:
+                connection = self._connect(url.scheme, host, port, proxy_for(server, self.config.proxy))
+                self.server = server
+                return connection
+            except ConnectionRefusedError:
+                problem = problem or self._refusal(f'{host}:{port}')
+            except ssl.SSLError as e:
+                problem = problem or f'Unable to connect to the server: tls: {e.reason or e}'
+            except OSError as e:
+                problem = problem or f'Unable to connect to the server: {host}:{port}: {e}'
+        raise Unreachable(problem or 'the kubeconfig names no server')
+
+    def _refusal(self, address: str) -> str:
+        refused = f'The connection to the server {address} was refused'
+        why = self.why_refused()
+        return f'{refused}. {why}' if why else f'{refused} - did you specify the right host or port?'
+
+    def _connect(self, scheme: str, host: str, port: int, proxy: str) -> http.client.HTTPConnection:
+        connection = http.client.HTTPConnection(host, port, timeout=ANSWER_S)
+        raw = _through(proxy, host, port) if proxy else socket.create_connection((host, port), timeout=CONNECT_S)
+        raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if scheme == 'https' and self._tls is not None:
+            try:
+                raw = self._tls.wrap_socket(raw, server_hostname=self.config.server_name or host)
+            except BaseException:
+                raw.close()
+                raise
+        raw.settimeout(ANSWER_S)
+        connection.sock = raw
+        return connection
+
+
+def for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> Http:
+    """A connection whose writes name the command as their cause."""
+    own = ('User-Agent', f'kctl/{__version__}'), (causes.HEADER, causes.Cause(command).header())
+    return Http(config, [*own, *acting_as])
+
+
+def _why(e: Exception) -> str:
+    """Describe a connection error. With TLS 1.3, a server refuses a client certificate only after the request."""
+    if isinstance(e, ssl.SSLError):
+        return f'the server closed the connection: tls: {e.reason or e}'
+    return str(e) or type(e).__name__
+
+
+def _readable(kept: socket.socket) -> bool:
+    """Whether an idle connection is readable, which means that it is closed or about to be."""
+    waiting = select.poll()
+    waiting.register(kept, select.POLLIN)
+    return bool(waiting.poll(0))
+
+
+def _through(proxy: str, host: str, port: int) -> socket.socket:
+    """A connection to `host` by way of an HTTP proxy (CONNECT). Raises OSError."""
+    url = urlsplit(proxy)
+    way = http.client.HTTPConnection(url.hostname or '', url.port or 80, timeout=CONNECT_S)
+    headers = {}
+    if url.username is not None:
+        who = f'{unquote(url.username)}:{unquote(url.password or "")}'
+        headers['Proxy-Authorization'] = f'Basic {base64.b64encode(who.encode()).decode()}'
+    way.set_tunnel(host, port, headers)
+    way.connect()
+    return way.sock
+
+
+def _url(path: str, params: Mapping[str, Any] | None) -> str:
+    given = {k: v for k, v in (params or {}).items() if v not in (None, '', False)}
+    given = {k: 'true' if v is True else v for k, v in given.items()}
+    url = quote(path, safe="/:@!$&'()*+,;=~", errors='surrogateescape')
+    query = urlencode(given, doseq=True, errors='surrogateescape')
+    return f'{url}?{query}' if query else url

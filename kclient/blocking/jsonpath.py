@@ -1,0 +1,105 @@
+r"""kubectl's JSONPath templates: text, `{PATH}`, `{"\n"}` and `{range PATH}…{end}`.
+
+`kcore.meta.jsonpath` has the paths. Source: kubernetes.io/docs/reference/kubectl/jsonpath.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Any
+
+from kclient.blocking.errors import CommandError
+from kcore.meta.jsonpath import QUOTED, NoSuchIndex, Path, PathError, unquote
+
+NODES_MAX = 1_000
+"""Most expressions in one template."""
+_PART = re.compile(rf"""(?P<text>[^{{]++)|\{{(?P<action>(?:{QUOTED}|[^}}'"])*+)\}}""")
+
+
+@dataclass(slots=True)
+class Loop:
+    path: Path
+    body: list[Loop | Path | str] = field(default_factory=list)
+
+
+def escaped(text: str) -> str:
+    """JSON with the characters escaped that Go escapes for HTML."""
+    return re.sub('[<>&\u2028\u2029]', lambda found: f'\\u{ord(found[0]):04x}', text)
+
+
+def compact(value: Any) -> str:
+    """JSON as Go writes a map."""
+    return escaped(json.dumps(value, sort_keys=True, separators=(',', ':'), ensure_ascii=False))
+
+
+def relaxed(path: str) -> str:
+    """Normalise a path that is written as `a.b`, `.a.b` or `{.a.b}`."""
+    path = path.strip('{}')
+    return path if path.startswith(('.', '[', '$', '@')) else f'.{path}'
+
+
+def _words(values: list[Any]) -> str:
+    return ' '.join(value if isinstance(value, str) else compact(value) for value in values)
+
+
+def render(template: str, obj: Any, show: Callable[[list[Any]], str] = _words) -> str:
+    """Render a template. show: formats what one path finds. Raises CommandError, also for an index out of range."""
+    try:
+        return ''.join(_run(_template(template), obj, show))
+    except NoSuchIndex as e:
+        raise CommandError(f'error executing jsonpath: {e}') from None
+
+
+def find(path: str, obj: Any) -> list[Any]:
+    """All values at a path; a missing field or index gives none. Raises CommandError for a wrong path."""
+    try:
+        return _path(path).find(obj, tolerant=True)
+    except NoSuchIndex:
+        return []
+
+
+@lru_cache(maxsize=64)
+def _path(text: str) -> Path:
+    try:
+        return Path(relaxed(text.strip()))
+    except PathError as e:
+        raise CommandError(f'error parsing jsonpath {text}, {e}') from None
+
+
+def _template(text: str) -> list[Loop | Path | str]:
+    """Parse a template. Its end also ends its open ranges."""
+    bodies: list[list[Loop | Path | str]] = [[]]
+    at = count = 0
+    while at < len(text):
+        if (part := _PART.match(text, at)) is None:
+            raise CommandError(f'error parsing jsonpath {text}, unclosed action')
+        at, count, action = part.end(), count + (part['text'] is None), (part['action'] or '').strip()
+        if count > NODES_MAX:
+            raise CommandError(f'error parsing jsonpath: more than {NODES_MAX} expressions')
+        if part['text'] or re.fullmatch(QUOTED, action):
+            bodies[-1].append(part['text'] or unquote(action))
+        elif re.match(r'range\b', action):
+            bodies[-1].append(loop := Loop(_path(action.removeprefix('range'))))
+            bodies.append(loop.body)
+        elif action != 'end':
+            bodies[-1].append(_path(action))
+        elif len(bodies) > 1:
+            bodies.pop()
+        else:
+            raise CommandError('error parsing jsonpath: not in range, nothing to end')
+    return bodies[0]
+
+
+def _run(body: Iterable[Loop | Path | str], here: Any, show: Callable[[list[Any]], str]) -> Iterator[str]:
+    for node in body:
+        if isinstance(node, str):
+            yield node
+        elif isinstance(node, Loop):
+            for item in node.path.find(here, tolerant=True):
+                yield from _run(node.body, item, show)
+        else:
+            yield show(node.find(here, tolerant=True))

@@ -1,0 +1,183 @@
+"""Manifests: files, directories, `-`; several documents each, Lists unpacked; errors name file, line and column."""
+
+from __future__ import annotations
+
+import codecs
+import glob
+import re
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from http.client import HTTPException
+from pathlib import Path
+from typing import Any
+
+from kclient.blocking.errors import CommandError
+from kcore import goyaml
+from kcore.env import Env
+from kcore.meta.objects import Obj
+
+UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_BOM_AFTER_SEPARATOR = re.compile(rb'(\n---.*\n)\xef\xbb\xbf')
+SUFFIXES = ('.yaml', '.yml', '.json')
+MANIFEST_BYTES_MAX = 64 * 1024 * 1024
+"""A larger file or stream is refused rather than read into memory."""
+FETCH_S = 30.0
+"""Longest silence of the server of a URL."""
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """One object and where it was read; the command line itself has no name."""
+
+    obj: Obj
+    source: str
+
+    @property
+    def name(self) -> str:
+        return str((self.obj.get('metadata') or {}).get('name') or '')
+
+    def doing(self, what: str) -> str:
+        """The text that precedes the server's error about this object, such as `error when creating "file.yaml"`."""
+        return f'error when {what} "{self.source}"'
+
+
+def read(files: Sequence[str], *, recursive: bool = False) -> list[Manifest]:
+    """All objects in all files. Raises CommandError, so that nothing is done when one file is broken."""
+    if files.count('-') > 1:
+        raise CommandError('standard input cannot be used for multiple arguments')
+    return [m for source, text in _sources(files, recursive) for m in parse(text, source)]
+
+
+def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes]]:
+    disk = Env.real().disk
+    for name in files:
+        if name == '-':
+            yield 'STDIN', _bounded('STDIN', sys.stdin.buffer.read(MANIFEST_BYTES_MAX + 1))
+            continue
+        if name.startswith(('http://', 'https://')):
+            yield name, _bounded(name, _fetched(name))
+            continue
+        paths = [name] if Path(name).exists() else sorted(glob.glob(name))
+        if not paths:
+            raise CommandError(f'the path "{name}" does not exist')
+        found = [file for path in map(Path, paths) for file in (_below(path, recursive) if path.is_dir() else [path])]
+        if not found:
+            raise CommandError(f'error reading [{name}]: recognized file extensions are [{" ".join(sorted(SUFFIXES))}]')
+        for file in found:
+            try:
+                if file.stat().st_size > MANIFEST_BYTES_MAX:
+                    raise CommandError(f'{file}: is larger than {MANIFEST_BYTES_MAX} bytes')
+                yield str(file), disk.read(file)
+            except OSError as e:
+                raise CommandError(f'{file}: {e.strerror or e}') from None
+
+
+def _fetched(url: str) -> bytes:
+    """Download a manifest. Raises CommandError."""
+    from urllib.error import HTTPError  # noqa: PLC0415 — few manifests come from afar
+    from urllib.request import urlopen  # noqa: PLC0415
+
+    from kcore.network.trust import foreign_client  # noqa: PLC0415
+
+    try:
+        with urlopen(url, timeout=FETCH_S, context=foreign_client()) as answer:  # noqa: S310 — http or https, as the caller has seen
+            found: bytes = answer.read(MANIFEST_BYTES_MAX + 1)
+            return found
+    except (OSError, HTTPException) as e:
+        if isinstance(e, HTTPError):
+            e.close()  # it is also the open answer
+        raise CommandError(f'unable to read URL "{url}": {e}') from None
+
+
+def _below(directory: Path, recursive: bool) -> list[Path]:
+    entries = directory.rglob('*') if recursive else directory.iterdir()
+    return sorted(p for p in entries if p.suffix in SUFFIXES and p.is_file())
+
+
+def _bounded(source: str, data: bytes) -> bytes:
+    if len(data) > MANIFEST_BYTES_MAX:
+        raise CommandError(f'{source}: is larger than {MANIFEST_BYTES_MAX} bytes')
+    return data
+
+
+def parse(text: bytes, source: str) -> Iterator[Manifest]:
+    """Documents of one stream; empty ones are skipped, Lists unpacked.
+
+    Raises CommandError with file, line and column.
+    """
+    try:
+        documents = list(goyaml.load_all(_as_kubectl_splits(text)))
+    except goyaml.ERRORS as e:
+        raise CommandError(goyaml.complaint(e, source)) from None
+    for document in documents:
+        if document is not None:
+            yield from _objects(document, source)
+
+
+def _as_kubectl_splits(text: bytes) -> bytes:
+    """The stream as YAML's parser must get it to find kubectl's documents.
+
+    kubectl cuts at each line that begins with `---`, and ends every line. So each document may have a byte order mark,
+    as after `cat`, and a block of text at the very end gets a newline.
+    """
+    if text[:2] in UTF16:
+        text = text.decode('utf-16').encode()
+    text = _BOM_AFTER_SEPARATOR.sub(rb'\1', text).replace(b'\n---#', b'\n--- #')
+    return text if text.endswith(b'\n') else text + b'\n'
+
+
+def _objects(document: Any, source: str) -> Iterator[Manifest]:
+    if not isinstance(document, dict):
+        raise CommandError(f'{source}: an object is expected, not {type(document).__name__}')
+    for field in ('apiVersion', 'kind'):
+        if not isinstance(document.get(field), str) or not document[field]:
+            raise CommandError(f'{source}: an object without {field}')
+    meta = document.get('metadata')
+    if meta is not None and not isinstance(meta, dict):
+        raise CommandError(f'{source}: metadata: a mapping is expected, not {type(meta).__name__}')
+    if document['kind'].endswith('List') and isinstance(document.get('items', ''), list | None):
+        kind = document['kind'].removesuffix('List')  # the items of a `PodList` do not repeat their type
+        for item in document['items'] or ():
+            typed = {'apiVersion': document['apiVersion'], 'kind': kind} if kind and isinstance(item, dict) else None
+            yield from _objects(typed | item if typed else item, source)
+        return
+    obj = {**document, 'metadata': meta or {}}
+    _check_texts(obj['metadata'], source)
+    yield Manifest(obj, source)
+
+
+def _check_texts(meta: Obj, source: str) -> None:
+    """Refuse metadata values that are not strings.
+
+    YAML reads `1.10` as a number and `no` as a boolean, losing the text.
+    """
+    texts = {field: meta.get(field) for field in ('name', 'namespace')}
+    for field in ('labels', 'annotations'):
+        if not isinstance(given := meta.get(field) or {}, dict):
+            raise CommandError(f'{source}: metadata.{field}: a mapping is expected, not {type(given).__name__}')
+        texts |= {f'{field}.{key}': value for key, value in given.items()}
+    for field, value in texts.items():
+        if not isinstance(value, str | None):
+            raise CommandError(
+                f'{source}: metadata.{field}: text is expected, not {type(value).__name__}; put it in quotes'
+            )
+
+
+def jsonable(value: Any, source: str) -> Any:
+    """Convert a Python value to JSON's types, whose keys are all strings."""
+    if isinstance(value, dict):
+        return {_key(k): jsonable(v, source) for k, v in value.items()}
+    if isinstance(value, list):
+        return [jsonable(v, source) for v in value]
+    if value is None or isinstance(value, str | int | float | bool):
+        return value
+    if isinstance(value, bytes):
+        raise CommandError(f'{source}: binary values must be base64 text')
+    return str(value)
+
+
+def _key(key: Any) -> str:
+    if isinstance(key, bool):
+        return 'true' if key else 'false'
+    return str(key)

@@ -1,1 +1,0 @@
-"""A cluster of processes on this machine: layout, certificates, supervisor, up and down."""

@@ -1,0 +1,117 @@
+"""What all services of the door share: the member, the header of responses, and tasks that end with the door."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any
+
+from kcore.env import Env
+from kcore.etcd import messages as pb
+from kcore.network.grpc.calls import Call
+from kcore.tasks import start_detached
+from kstore.command import Action, Caller
+from kstore.etcdapi.callers import Callers
+from kstore.etcdapi.proposer import Proposer
+from kstore.etcdapi.uses import Uses
+from kstore.member.member import Member
+from kstore.member.tickets import answer_of
+from kstore.state.auth import ROOT
+from kstore.wire import cluster_id
+
+Parts = list[bytes]
+"""An encoded message in pieces. Joining those of a million keys would take longer than a heartbeat."""
+Handler = Callable[..., Any]
+"""Serves a method. A GrpcError or a StoreError that it raises ends the call.
+
+`handler(call, request)` returns the reply: a message, bytes or `Parts`. Or it returns None, and answers later through
+the call. A coroutine runs until the call closes; its result is the reply, and None ends a stream of responses.
+For a method with a stream of requests, `handler(call)` returns the function that takes each of them.
+"""
+
+
+class Door:
+    def __init__(self, member: Member, env: Env) -> None:
+        self.member, self.env = member, env
+        self.cluster_id, self.member_id = cluster_id(member.config.cluster), member.config.id
+        uses = Uses(member, env.clock, partial(self.write, None), self.start)
+        self.callers = Callers(member.config, member.fsm, env.clock, uses)
+        self.caller = self.callers.of
+        self.proposer = Proposer(member, env)
+        self.acknowledged = 0
+        """The newest revision of an answered write. A follower answers before it has applied the write itself."""
+        self.slow_watchers: Callable[[], int] = int
+        """Counts the watchers that read history, for the metrics."""
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._closers: list[Callable[[], object]] = []
+        self._last_header = (0, 0), b''
+        uses.wake()  # the last run may have left a record
+
+    def header(self, revision: int = 0) -> pb.ResponseHeader:
+        """The header of a response at a revision; by default at the current one."""
+        revision, term = revision or self.member.store.revision, self.member.node.term
+        return pb.ResponseHeader(
+            cluster_id=self.cluster_id, member_id=self.member_id, revision=revision, raft_term=term
+        )
+
+    def header_field(self, revision: int = 0) -> bytes:
+        """The encoded first field of any response. The encoding of its other fields can be appended."""
+        state = revision or self.member.store.revision, self.member.node.term
+        if state != self._last_header[0]:
+            header = self.header(revision).SerializeToString()  # always shorter than 128 bytes
+            self._last_header = state, b'\x0a%c%b' % (len(header), header)
+        return self._last_header[1]
+
+    def start(self, name: str, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        """Run a task until the door closes."""
+        task = start_detached(name, work)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+        return task
+
+    def serve(self, call: Call, handling: Coroutine[Any, Any, Any]) -> None:
+        """Run a coroutine until the call closes. Its result is the reply, and None ends a stream of responses."""
+        task = self.start('call', _await(call, handling))
+        task.add_done_callback(lambda _: handling.close())  # it may be cancelled before its first step
+        call.when_closed(task.cancel)
+
+    async def write(self, call: Call | None, action: Action, *arguments: Any) -> Any:
+        """Replicate a command for the client of a call, or else as root, and return its result. Raises StoreError."""
+        caller = Caller(ROOT) if call is None else self.caller(call)
+        return await answer_of(lambda respond: self.proposer.propose(action, arguments, respond, caller))
+
+    def acknowledge(self, revision: int) -> pb.ResponseHeader:
+        """The header of the response to a write."""
+        self.acknowledged = max(self.acknowledged, revision)
+        return self.header(revision)
+
+    async def up_to_date(self) -> None:
+        """Wait until this member has applied every write that was acknowledged so far. Raises NoLeader."""
+        await self.member.barrier.passed()
+
+    def when_closed(self, callback: Callable[[], object]) -> None:
+        self._closers.append(callback)
+
+    def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        while self._closers:
+            self._closers.pop()()
+
+
+async def _await(call: Call, handling: Coroutine[Any, Any, Any]) -> None:
+    try:
+        if (result := await handling) is None:
+            call.end()
+        else:
+            reply(call, result)
+    except Exception as e:
+        call.end(e)
+
+
+def reply(call: Call, result: Any) -> None:
+    if isinstance(result, list):
+        call.reply_parts(result)
+    else:
+        call.reply(result if isinstance(result, bytes) else result.SerializeToString())

@@ -1,0 +1,165 @@
+"""Passes each call to its handler, after the checks that all methods share.
+
+Source: etcd's server/etcdserver/api/v3rpc/interceptor.go and grpc.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Mapping
+from functools import partial
+from types import CoroutineType
+from typing import Any
+
+from google.protobuf.message import DecodeError
+
+from kcore.etcd import errors
+from kcore.etcd.methods import METHODS, Method
+from kcore.network.grpc.calls import Call
+from kcore.network.grpc.status import Code, GrpcError
+from kstore.etcdapi.core import Door, Handler, reply
+
+ENVELOPE_BYTES = 17
+"""What etcd adds to a write before it compares the size with its limit."""
+EARLY_BYTES_MAX, EARLY_MESSAGE_BYTES = 1024 * 1024, 64
+"""What a stream may send while its token waits for the member to catch up, and what each message adds to its size."""
+LEADERLESS_S = 3.0
+"""Streams that ask for a leader are ended, and refused, when there has been none for this long.
+
+Until then they are admitted. Clients resume their watches just when a member has died or started, and kube-apiserver
+lists everything again if one is refused. At such moments etcd still names the old leader, or does not serve yet.
+"""
+_WRITES = frozenset({'KV/Put', 'KV/DeleteRange', 'KV/Txn'})
+_OF_LEARNERS = frozenset({'KV/Range', 'Maintenance/Status', 'Maintenance/Snapshot'})
+_OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
+"""What a member with wrong contents still serves, so that it can be examined and replaced."""
+
+
+class Dispatcher:
+    def __init__(self, door: Door, handlers: Mapping[str, Handler]) -> None:
+        self._door, self._member, self._node = door, door.member, door.member.node
+        self._routes = {METHODS[name].path: (METHODS[name], handler) for name, handler in handlers.items()}
+        self._write_bytes_max = door.member.config.max_request_bytes - ENVELOPE_BYTES
+        self._led: dict[Call, None] = {}
+        """The streams that asked for a leader."""
+        self._leaderless: asyncio.TimerHandle | None = None
+        self._admits_led = True
+        self.started: Counter[str] = Counter()
+        self.handled: Counter[tuple[str, Code]] = Counter()
+        self._node.on_leader_change(self._leader_changed)
+        self._leader_changed(self._node.leader_id, self._node.term)
+
+    def watch_figures(self) -> tuple[int, int]:
+        """The number of open watch streams, and of watchers that read history."""
+        ended = sum(count for (name, _), count in self.handled.items() if name == 'Watch/Watch')
+        return self.started['Watch/Watch'] - ended, self._door.slow_watchers()
+
+    def serve(self, path: bytes, call: Call) -> None:
+        """Raises GrpcError."""
+        if path not in self._routes:
+            raise self._unknown(path)
+        method, handler = self._routes[path]
+        self.started[method.name] += 1
+        call.when_closed(partial(self._closed, method, call))
+        self._admit(method, call)
+        if self._door.callers.is_ahead(call):
+            self._bind_when_caught_up(method, handler, call)
+        else:
+            self._bind(method, handler, call)
+
+    def _bind_when_caught_up(self, method: Method, handler: Handler, call: Call) -> None:
+        """Keep the call's messages until this member knows the accounts for which its token was issued."""
+        early: list[bytes] = []
+        size, half_closed = 0, False
+
+        def keep(message: bytes) -> None:
+            nonlocal size
+            early.append(message)
+            size += len(message) + EARLY_MESSAGE_BYTES
+            if size > EARLY_BYTES_MAX and len(early) > 1:
+                raise errors.REQUEST_TOO_MANY_REQUESTS()
+
+        def half_close() -> None:
+            nonlocal half_closed
+            half_closed = True
+
+        def resume(error: Exception | None) -> None:
+            if error is not None or call.is_closed:
+                call.end(error)
+                return
+            self._bind(method, handler, call)
+            for message in early:
+                call.on_message(message)
+            if half_closed:
+                call.on_half_close()
+
+        call.streams_requests, call.on_message, call.on_half_close = method.streams_requests, keep, half_close
+        self._member.barrier.read(partial(call.run, resume))
+
+    def _bind(self, method: Method, handler: Handler, call: Call) -> None:
+        if method.streams_requests:
+            call.streams_requests = True
+            take = handler(call)
+            call.on_message = lambda message: take(_decode(method, message))
+        else:
+            call.on_message = partial(self._handle, method, handler, call)
+
+    @staticmethod
+    def labels(name: str) -> tuple[str, ...]:
+        """A method's type, service and name in the metrics."""
+        method = METHODS[name]
+        kind = 'bidi_stream' if method.streams_requests else 'server_stream' if method.streams_responses else 'unary'
+        return kind, *method.path[1:].decode().split('/')
+
+    def _admit(self, method: Method, call: Call) -> None:
+        if self._node.is_learner and method.name not in _OF_LEARNERS:
+            raise errors.NOT_SUPPORTED_FOR_LEARNER()
+        if self._member.verifier.corrupt and not method.name.startswith(_OF_CORRUPT):
+            raise errors.CORRUPT()
+        if call.metadata.get(b'hasleader') == b'true':
+            if not (self._node.leader_id or (method.streams_responses and self._admits_led)):
+                raise errors.NO_LEADER()
+            if method.streams_responses:
+                self._led[call] = None
+
+    def _handle(self, method: Method, handler: Handler, call: Call, message: bytes) -> None:
+        if len(message) > self._write_bytes_max and method.name in _WRITES:
+            raise errors.REQUEST_TOO_LARGE()
+        request = _decode(method, message)
+        if method.name == 'KV/Range' and self._node.is_learner and not request.serializable:
+            raise errors.NOT_SUPPORTED_FOR_LEARNER()
+        result = handler(call, request)
+        if isinstance(result, CoroutineType):
+            self._door.serve(call, result)
+        elif result is not None:
+            reply(call, result)
+
+    def _closed(self, method: Method, call: Call) -> None:
+        self.handled[method.name, call.code] += 1
+        self._led.pop(call, None)
+
+    def _leader_changed(self, leader: int, term: int) -> None:
+        if leader and self._leaderless is not None:
+            self._leaderless.cancel()
+            self._leaderless, self._admits_led = None, True
+        elif not leader and self._leaderless is None:
+            self._leaderless = asyncio.get_running_loop().call_later(LEADERLESS_S, self._end_led)
+
+    def _end_led(self) -> None:
+        self._admits_led = False
+        for call in tuple(self._led):
+            call.end(errors.NO_LEADER())
+
+    def _unknown(self, path: bytes) -> GrpcError:
+        service, _, name = path[1:200].decode(errors='replace').rpartition('/')
+        is_known = any(known.startswith(f'/{service}/'.encode()) for known in self._routes)
+        text = f'unknown method {name} for service {service}' if is_known else f'unknown service {service}'
+        return GrpcError(Code.UNIMPLEMENTED, text)
+
+
+def _decode(method: Method, message: bytes) -> Any:
+    try:
+        return method.request.FromString(message)
+    except DecodeError as e:
+        raise GrpcError(Code.INTERNAL, f'grpc: error unmarshalling request: {e}') from None

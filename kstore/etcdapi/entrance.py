@@ -1,0 +1,42 @@
+"""Loads the door when its first client arrives, so that a member without one needs neither the time nor the memory."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from kcore.config import split_address
+from kcore.env import Env
+from kstore.member.member import Member
+
+if TYPE_CHECKING:
+    from kstore.etcdapi.front import Front
+
+
+class Entrance:
+    def __init__(self, member: Member, env: Env) -> None:
+        self._member, self._env = member, env
+        self._front: Front | None = None
+
+    def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
+        self._opened().accept(transport, first, on_lost)
+
+    async def serve_probes(self, address: str) -> None:
+        """Serve only health and metrics at an address, until cancelled. Raises OSError when it is taken."""
+        server = await self._env.net.listen(lambda: self._opened().probe_connection(), *split_address(address))
+        try:
+            await asyncio.Event().wait()
+        finally:
+            server.close()
+
+    def close(self) -> None:
+        if self._front is not None:
+            self._front.close()
+
+    def _opened(self) -> Front:
+        if self._front is None:
+            from kstore.etcdapi.front import Front  # noqa: PLC0415
+
+            self._front = Front(self._member, self._env)
+        return self._front

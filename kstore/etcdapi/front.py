@@ -1,0 +1,174 @@
+"""The door's connections, and the routes of requests that are not gRPC.
+
+etcd's messages and services are loaded for the first call, and the library of metrics for the first scrape.
+Source of the guards against web pages: etcd's server/embed/serve.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+from urllib.parse import parse_qs
+
+from kcore.env import Env
+from kcore.etcd import errors
+from kcore.network.exchange import Exchange
+from kcore.network.grpc import health
+from kcore.network.grpc.calls import Call, Client, Server
+from kcore.network.grpc.server import GrpcConnection
+from kcore.network.http1 import Http1Connection
+from kcore.network.http2.fields import Head
+from kcore.tasks import start_detached
+from kstore.etcdapi import failures, probes
+from kstore.etcdapi.pages import NOT_ALLOWED, NOT_FOUND, Page, PageCall
+from kstore.member.member import CONNECTIONS_MAX, Member
+
+if TYPE_CHECKING:
+    from kstore.etcdapi.core import Door
+    from kstore.etcdapi.dispatch import Dispatcher
+
+OnLost = Callable[[Exception | None], None]
+GRPC_OVERHEAD_BYTES = 512 * 1024
+"""A message may be this much larger than a write, as in etcd."""
+TLS_BUFFER_BYTES = 64 * 1024
+QUERY_BYTES_MAX = 4096
+METRICS = b'text/plain; version=0.0.4; charset=utf-8'
+_CORS = (
+    (b'access-control-allow-methods', b'POST, GET, OPTIONS, PUT, DELETE'),
+    (b'access-control-allow-headers', b'accept, content-type, authorization'),
+)
+
+
+class Front:
+    def __init__(self, member: Member, env: Env) -> None:
+        self._member, self._env, self.config = member, env, member.config
+        most = self.config.max_request_bytes + GRPC_OVERHEAD_BYTES
+        self.server = Server(self._serve_call, failures.status_of, errors.REQUEST_TOO_MANY_REQUESTS, most)
+        self.server.ping_interval_s = self.config.grpc_keepalive_interval_s
+        self.server.ping_timeout_s = self.config.grpc_keepalive_timeout_s
+        self.connections: dict[_Http1 | _Http2, OnLost] = {}
+        self._door: Door | None = None
+        self._dispatcher: Dispatcher | None = None
+
+    def accept(self, transport: asyncio.Transport, first: bytes, on_lost: OnLost) -> None:
+        if transport.get_extra_info('sslcontext') is not None:
+            transport.set_write_buffer_limits(TLS_BUFFER_BYTES)  # at 0, TLS reports even an empty buffer as full
+        connection = _Http2(transport, self) if first.startswith(b'PRI') else _Http1(self, has_api=True)
+        if isinstance(connection, _Http1):
+            transport.set_protocol(connection)
+            connection.connection_made(transport)
+        self.connections[connection] = on_lost
+        connection.data_received(first)
+
+    def probe_connection(self) -> asyncio.Protocol:
+        """A connection that gets only health and metrics."""
+        return _Http1(self, has_api=False)
+
+    def close(self) -> None:
+        for connection in tuple(self.connections):
+            connection.transport.abort()
+            connection.connection_lost(None)
+        if self._door is not None:
+            self._door.close()
+
+    def lost(self, connection: _Http1 | _Http2, error: Exception | None) -> None:
+        if on_lost := self.connections.pop(connection, None):
+            on_lost(error)
+
+    def serve(self, client: Client, exchange: Exchange, head: Head, *, has_api: bool) -> None:
+        """Serve a request that is not gRPC."""
+        path, _, query = head.path[:QUERY_BYTES_MAX].decode(errors='replace').partition('?')
+        origin = dict(head.headers).get(b'origin')
+        page = self._guard(client, head, origin) if has_api else None
+        headers = [*_CORS, (b'access-control-allow-origin', origin)] if has_api and origin and not page else []
+        if has_api and head.method == b'OPTIONS':
+            page = page or Page(200, b'')
+        if has_api and not page and self.config.gateway and path.startswith(('/v3/', '/v3beta/')):
+            from kstore.etcdapi.gateway import ROUTES, JsonCall  # noqa: PLC0415
+
+            method = ROUTES.get(path.split('/', 2)[2])
+            if method is not None and head.method == b'POST':
+                JsonCall(client, exchange, head, method, headers).start(method.path)
+                return
+            page = Page(404, b'Not Found\n') if method is None else NOT_ALLOWED
+        call = PageCall(client, exchange, head, headers)
+        if page is not None:
+            call.answer(page)
+        else:
+            call.when_closed(start_detached('page', self._serve_page(call, head, path, query, has_api=has_api)).cancel)
+
+    def _guard(self, client: Client, head: Head, origin: bytes | None) -> Page | None:
+        """Refuse a request that a web page may have sent without its user's knowledge."""
+        hosts, origins = self.config.host_whitelist, self.config.cors
+        if hosts and '*' not in hosts and client.transport.get_extra_info('sslcontext') is None:
+            host = head.authority.decode(errors='replace')
+            host = host[1:].partition(']')[0] if host.startswith('[') else host.partition(':')[0]
+            if host not in hosts:
+                return Page(421, b'The Host header is not in --host-whitelist, which prevents DNS rebinding.\n')
+        if origin is not None and '*' not in origins and origin.decode(errors='replace') not in origins:
+            return Page(403, b'The request comes from a web page whose origin is not in --cors.\n')
+        return None
+
+    async def _serve_page(self, call: PageCall, head: Head, path: str, query: str, *, has_api: bool) -> None:
+        await call.drain()
+        try:
+            if path == '/metrics':
+                from kstore.etcdapi.metrics import render  # noqa: PLC0415
+
+                page = Page(200, render(self._member, self.server, self._dispatcher, prefixes=not has_api), METRICS)
+            elif path == '/debug/pprof/profile' and has_api and self.config.pprof:
+                from kstore.etcdapi import profile  # noqa: PLC0415
+
+                page = await profile.page(parse_qs(query))
+            else:
+                page = await probes.page(self._member, path, parse_qs(query, True), heeds_alarms=has_api)
+        except Exception as e:
+            call.end(e)
+        else:
+            call.answer(page if page is NOT_FOUND or head.method in (b'GET', b'HEAD') else NOT_ALLOWED)
+
+    def _serve_call(self, path: bytes, call: Call) -> None:
+        if path in (health.CHECK, health.WATCH):
+            answer = call.reply if path == health.CHECK else call.send
+            call.on_message = lambda request: answer(health.answer(path, request))
+            return
+        if self._dispatcher is None:
+            from kstore.etcdapi import core, dispatch, services  # noqa: PLC0415
+
+            self._door = core.Door(self._member, self._env)
+            self._dispatcher = dispatch.Dispatcher(self._door, services.handlers(self._door))
+        self._dispatcher.serve(path, call)
+
+
+class _Http2(GrpcConnection):
+    def __init__(self, transport: asyncio.Transport, front: Front) -> None:
+        super().__init__(transport, front.server, front.config.max_concurrent_streams)
+        self._front = front
+
+    def on_other_request(self, stream: Exchange, head: Head) -> None:
+        self._front.serve(self.client, stream, head, has_api=True)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        self._front.lost(self, exc)
+
+
+class _Http1(Http1Connection):
+    def __init__(self, front: Front, *, has_api: bool) -> None:
+        super().__init__()
+        self._front, self._has_api = front, has_api
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._client = Client(self._front.server, self.transport)
+        self._front.connections[self] = lambda _: None
+        if len(self._front.connections) > CONNECTIONS_MAX:
+            self.transport.abort()
+
+    def on_request(self, exchange: Exchange, head: Head) -> None:
+        self._front.serve(self._client, exchange, head, has_api=self._has_api)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        self._front.lost(self, exc)

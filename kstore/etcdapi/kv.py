@@ -1,0 +1,144 @@
+"""etcd's KV service. Source of its semantics: etcd's server/etcdserver/v3_server.go and apply.go."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from kcore.etcd import errors
+from kcore.etcd import messages as pb
+from kcore.network.grpc.calls import Call
+from kstore.command import Action
+from kstore.errors import ResultTooLarge, StoreError
+from kstore.etcdapi import translation
+from kstore.etcdapi.core import Door, Handler, Parts
+from kstore.etcdapi.deferred import Deferred, wide_reads
+from kstore.etcdapi.reader import Reader
+from kstore.etcdapi.results import Allowance, estimate
+from kstore.member.pacing import paced
+from kstore.member.tickets import Respond, answer_of, outcome
+from kstore.model import Do
+from kstore.mvcc import operations
+from kstore.wire import pack
+
+SWEEP_POLL_S = 0.02
+
+
+class KeyValues:
+    """Range, Put, DeleteRange, Txn and Compact."""
+
+    def __init__(self, door: Door) -> None:
+        self._door, self._store = door, door.member.store
+        self._reader, self._results = Reader(door), Allowance()
+
+    def handlers(self) -> dict[str, Handler]:
+        return {
+            'KV/Range': self._reader.range, 'KV/Put': self.put, 'KV/DeleteRange': self.delete, 'KV/Txn': self.txn,
+            'KV/Compact': self.compact,
+        }  # fmt: skip
+
+    def put(self, call: Call, request: pb.PutRequest) -> None:
+        put = translation.put(request)
+        size = estimate(self._store, (Do.PUT, *put)) if request.prev_kv else 0
+        self._write(call, Action.PUT, put, _put_response, size)
+
+    def delete(self, call: Call, request: pb.DeleteRangeRequest) -> None:
+        delete = translation.delete(request)
+        self._write(call, Action.DELETE, delete, _delete_response, estimate(self._store, (Do.DELETE, *delete)))
+
+    def txn(self, call: Call, request: pb.TxnRequest) -> None:
+        asked = compares, success, failure = translation.transaction(request)
+        if all(op[0] == Do.RANGE for op in (*success, *failure)):
+            serializable = all(op.request_range.serializable for op in (*request.success, *request.failure))
+            self._reader.txn(call, asked, serializable=serializable)
+            return
+        if len(success) > 1 or len(failure) > 1:
+            operations.parse(*asked)  # a duplicate key is refused without a log entry
+        guard = compares[0][0] if len(compares) == 1 and compares[0][1] is None else None
+        size = estimate(self._store, (Do.TXN, *asked))
+        if any(wide_reads(asked)):
+            self._door.serve(call, self._txn_with_ranges(call, asked, size, guard))
+        else:
+            self._write(call, Action.TXN, asked, partial(_txn_response, asked), size, guard=guard)
+
+    async def _txn_with_ranges(
+        self, call: Call, asked: translation.Transaction, size: int, guard: bytes | None
+    ) -> Parts:
+        """Replicate a transaction, and read its long ranges here: see `kstore.etcdapi.deferred`."""
+        door = self._door
+        deferred = Deferred(self._store, asked)
+        with self._store.holding(deferred.oldest):
+            if deferred.is_shortened:  # the state machine does not see which keys are read
+                await door.up_to_date()
+                door.member.fsm.auth.check_txn(door.caller(call), operations.parse(*asked))
+            propose = partial(self._propose, call, Action.TXN, deferred.command, size=size, guard=guard)
+            result = await answer_of(propose)
+            door.acknowledged = max(door.acknowledged, result[0])
+            if deferred.is_whole(result):
+                return [door.header_field(result[0]), _txn_response(asked, result)]
+            try:
+                if self._store.revision < result[0]:
+                    await door.up_to_date()
+                async with self._reader.long_reads:
+                    return [door.header_field(result[0]), *await paced(deferred.response(result))]
+            except StoreError as e:  # its own status would tell the client that nothing was written
+                raise ResultTooLarge(f'the transaction was applied at revision {result[0]}, but not read: {e}') from e
+
+    async def compact(self, call: Call, request: pb.CompactionRequest) -> pb.CompactionResponse:
+        if request.revision < 0:
+            raise errors.COMPACTED()
+        (revision,) = await self._door.write(call, Action.COMPACT, request.revision)
+        if request.physical:
+            await self._door.up_to_date()
+            while self._store.sweeping:  # noqa: ASYNC110 — the flusher sweeps in slices
+                await asyncio.sleep(SWEEP_POLL_S)
+        return pb.CompactionResponse(header=self._door.header(revision))
+
+    def _write(
+        self, call: Call, action: Action, arguments: Sequence[Any], encode: Callable[[Any], bytes], size: int,
+        *, guard: bytes | None = None,
+    ) -> None:  # fmt: skip
+        """`size` is an estimate of the result's."""
+        door = self._door
+
+        def reply(packed: bytes) -> None:
+            result = outcome(packed)
+            door.acknowledged = max(door.acknowledged, result[0])
+            call.reply(door.header_field(result[0]) + encode(result))
+
+        self._propose(call, action, arguments, partial(call.run, reply), size=size, guard=guard)
+
+    def _propose(
+        self, call: Call, action: Action, arguments: Sequence[Any], respond: Respond, *, size: int, guard: bytes | None
+    ) -> None:
+        """Replicate a command once there is room for its result, unless the call has closed by then."""
+        proposer, caller = self._door.proposer, self._door.caller(call)
+
+        def answered(packed: bytes) -> None:
+            respond(packed)
+            self._results.give_back(size)
+
+        def start() -> None:
+            if call.is_closed:
+                self._results.give_back(size)
+            else:
+                proposer.propose(action, arguments, answered, caller, guard)
+
+        if size:
+            self._results.take(size, lambda: len(pack(arguments)), start)
+        else:
+            proposer.propose(action, arguments, respond, caller, guard)
+
+
+def _put_response(result: Sequence[Any]) -> bytes:
+    return b'' if result[1] is None else bytes(translation.fill_put(pb.PutResponse(), result).SerializeToString())
+
+
+def _delete_response(result: Sequence[Any]) -> bytes:
+    return bytes(translation.fill_delete(pb.DeleteRangeResponse(), result).SerializeToString())
+
+
+def _txn_response(asked: translation.Transaction, result: Sequence[Any]) -> bytes:
+    return bytes(translation.fill_txn(pb.TxnResponse(), asked, result).SerializeToString())

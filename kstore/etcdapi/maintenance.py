@@ -1,0 +1,186 @@
+"""etcd's Maintenance service. Snapshots and hashes have etcd's own bytes, so that either store can check the other.
+
+Source: etcd's server/etcdserver/api/v3rpc/maintenance.go and server/mvcc/hash.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+from collections.abc import Iterable, Iterator
+from itertools import chain
+
+from google_crc32c import extend as crc32c
+
+from kcore.etcd import VERSION, errors
+from kcore.etcd import messages as pb
+from kcore.network.grpc.calls import Call
+from kstore.command import Action
+from kstore.errors import Overloaded, Refused
+from kstore.etcdapi.cluster import catch_up, move_leader
+from kstore.etcdapi.core import Door, Handler
+from kstore.etcdfile import rows
+from kstore.etcdfile.bolt import Writer
+from kstore.member.backups import BACKUPS_MAX
+from kstore.member.pacing import paced
+from kstore.member.tickets import answer_of
+from kstore.model import NO_END, KeyValue
+from kstore.mvcc.records import Place
+from kstore.mvcc.steps import Steps
+from kstore.mvcc.walk import Moment, Walk
+from kstore.state.transfer import Contents, read_out
+
+CHUNK_BYTES = 32 * 1024
+"""The part of a snapshot or a hash that is made in one iteration of the event loop."""
+_ALARMS = {'NOSPACE': 1, 'CORRUPT': 2}
+
+
+class Maintenance:
+    def __init__(self, door: Door) -> None:
+        self._door, self._member = door, door.member
+        self._readers = 0
+
+    def handlers(self) -> dict[str, Handler]:
+        return {
+            'Maintenance/Status': self._status,
+            'Maintenance/Alarm': self._alarm,
+            'Maintenance/Defragment': self._defragment,
+            'Maintenance/Hash': self._hash,
+            'Maintenance/HashKV': self._hash_kv,
+            'Maintenance/Snapshot': self._snapshot,
+            'Maintenance/MoveLeader': self._move_leader,
+        }
+
+    async def _admit(self, call: Call) -> None:
+        """Check that the caller is root. An operator needs these requests also while there is no majority."""
+        await catch_up(self._member)
+        self._member.fsm.auth.check_root(self._door.caller(call))
+
+    def _status(self, call: Call, request: pb.StatusRequest) -> pb.StatusResponse:
+        status = self._member.status()
+        alarms = sorted(self._member.alarms.known())
+        problems = [] if status['leader'] else [str(errors.NO_LEADER())]
+        return pb.StatusResponse(
+            header=self._door.header(),
+            version=VERSION,
+            dbSize=status['db_bytes'],
+            dbSizeInUse=status['db_used_bytes'],
+            leader=status['leader'],
+            raftIndex=status['commit_index'],
+            raftTerm=status['term'],
+            raftAppliedIndex=status['applied_index'],
+            errors=problems + [f'memberID:{member} alarm:{name} ' for member, name in alarms],
+            isLearner=status['member'] in status['learners'],
+        )
+
+    async def _alarm(self, call: Call, request: pb.AlarmRequest) -> pb.AlarmResponse:
+        auth = self._member.fsm.auth
+        active = [(member, _ALARMS[name]) for member, name in await self._member.alarms.active()]
+        if request.action == pb.AlarmRequest.GET:
+            auth.check_known(self._door.caller(call))
+            found = [alarm for alarm in active if request.alarm in (0, alarm[1])]
+        else:
+            await self._admit(call)
+            alarm, raised = (request.memberID, request.alarm), request.action == pb.AlarmRequest.ACTIVATE
+            name = next((name for name, number in _ALARMS.items() if number == request.alarm), '')
+            found = [alarm] if name and (raised or alarm in active) else []
+            if found and (raised or (request.memberID, name) in self._member.fsm.alarms):
+                await self._door.write(call, Action.ALARM, request.memberID, name, raised)
+        return pb.AlarmResponse(header=self._door.header(), alarms=[{'memberID': m, 'alarm': a} for m, a in found])
+
+    async def _defragment(self, call: Call, request: pb.DefragmentRequest) -> pb.DefragmentResponse:
+        await self._admit(call)
+        await answer_of(self._member.flusher.defragment)
+        return pb.DefragmentResponse()
+
+    async def _move_leader(self, call: Call, request: pb.MoveLeaderRequest) -> pb.MoveLeaderResponse:
+        await self._admit(call)
+        node = self._member.node
+        if not node.is_leader:
+            raise errors.NOT_LEADER()
+        if request.targetID not in node.status().conf.voters:
+            raise errors.BAD_LEADER_TRANSFEREE()
+        if request.targetID != node.leader_id:
+            await move_leader(self._member, request.targetID)
+        return pb.MoveLeaderResponse()
+
+    # -- reads of the whole store --------------------------------------------------------------------------------
+
+    @contextlib.contextmanager
+    def _contents(self) -> Iterator[Contents]:
+        """A fixed view of the store, which is read while the member goes on."""
+        if self._readers >= BACKUPS_MAX:
+            raise Overloaded(f'more than {BACKUPS_MAX} snapshots and hashes are under way')
+        self._readers += 1
+        try:
+            with read_out(self._member.fsm) as contents:
+                yield contents
+        except OSError as e:
+            raise Refused(str(e.strerror)) from e
+        finally:
+            self._readers -= 1
+
+    async def _snapshot(self, call: Call, request: pb.SnapshotRequest) -> None:
+        """Send the database, and then its SHA-256. A first pass finds its size and root, so no file is needed."""
+        await self._admit(call)
+        with self._contents() as contents:
+            layout, digest = Writer(), hashlib.sha256()
+            for _ in _chunks(layout.body(rows.buckets(contents))):
+                await asyncio.sleep(0)
+            remaining = layout.size_bytes
+            for chunk in _chunks(chain([layout.head()], Writer().body(rows.buckets(contents)))):
+                remaining -= len(chunk)
+                digest.update(chunk)
+                call.send(pb.SnapshotResponse(remaining_bytes=remaining, blob=chunk).SerializeToString())
+                await asyncio.sleep(0)
+                await call.drain()
+        call.send(pb.SnapshotResponse(blob=digest.digest()).SerializeToString())
+
+    async def _hash(self, call: Call, request: pb.HashRequest) -> pb.HashResponse:
+        found = await self._hash_kv(call, pb.HashKVRequest())
+        return pb.HashResponse(header=found.header, hash=self._member.fsm.auth.checksum(found.hash))
+
+    async def _hash_kv(self, call: Call, request: pb.HashKVRequest) -> pb.HashKVResponse:
+        """The CRC-32C of the rows up to a revision. Of compacted rows, only those count that are current then."""
+        await self._admit(call)
+        store = self._member.store
+        store.check_revision(request.revision)
+        with self._contents() as contents, store.holding(store.compacted):
+            revision, compacted = max(request.revision, 0) or contents.revision, contents.compacted
+            is_empty = await paced(self._is_empty(revision))  # etcd then counts all that the compaction has left
+            crc, current_at, unpaused = crc32c(0, b'key'), compacted if is_empty else revision, 0
+            for version in contents.versions:
+                if version.kv.mod_revision > revision:
+                    break
+                row = b''.join(rows.version_row(version))
+                if version.kv.mod_revision > compacted or await paced(self._is_current(version.kv, current_at)):
+                    crc = crc32c(crc, row)
+                if (unpaused := unpaused + len(row)) >= CHUNK_BYTES:
+                    unpaused = 0
+                    await asyncio.sleep(0)
+        header = self._door.header(contents.revision)
+        return pb.HashKVResponse(header=header, hash=crc, compact_revision=compacted or -1)
+
+    def _is_empty(self, revision: int) -> Steps[bool]:
+        walk = Walk(self._member.store, b'\0', NO_END, Moment(revision))
+        while not walk.is_done:
+            if (yield from walk.batch()):
+                return False
+        return True
+
+    def _is_current(self, kv: KeyValue, revision: int) -> Steps[bool]:
+        rows = yield from Walk(self._member.store, kv.key, None, Moment(revision)).batch()
+        return any(Place.of(place).mod == kv.mod_revision for _, place in rows)
+
+
+def _chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """The same bytes in chunks of CHUNK_BYTES."""
+    pending = bytearray()
+    for piece in pieces:
+        pending += piece
+        while len(pending) >= CHUNK_BYTES:
+            yield bytes(pending[:CHUNK_BYTES])
+            del pending[:CHUNK_BYTES]
+    if pending:
+        yield bytes(pending)

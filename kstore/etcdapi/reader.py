@@ -1,0 +1,166 @@
+"""Serves ranges, and transactions that only read, from the local state.
+
+etcd answers a range of any length with one message. A long one is read here in steps, at one revision, so that Raft and
+other requests are served in between.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+import msgpack
+
+from kcore.etcd import messages as pb
+from kcore.network.grpc.calls import Call
+from kcore.network.grpc.status import Code, GrpcError
+from kcore.protobuf import BYTES, message, varint
+from kstore.command import Caller
+from kstore.errors import StoreError
+from kstore.etcdapi import translation
+from kstore.etcdapi.core import Door, Parts
+from kstore.member.pacing import finish
+from kstore.model import RangeQuery
+from kstore.mvcc import operations, txn
+from kstore.mvcc.reading import UNLIMITED, RangeResult, Reading, Room
+from kstore.mvcc.steps import LONG_READS_MAX, Job, Steps
+from kstore.mvcc.store import Store
+from kstore.mvcc.walk import Moment, cost_of
+
+REPLY_BYTES_MAX = 192 * 1024 * 1024
+"""The key-values in one response."""
+PART_ROWS = 1_024
+"""The cost of the key-values in one piece of a response."""
+
+Plan = Callable[[], Steps[Parts]]
+"""Begins a read: it checks the permission, and makes the response of the state at its first step."""
+
+
+def embedded(number: int, parts: Parts) -> Parts:
+    """A message as the field `number` of another."""
+    return [varint(number << 3 | BYTES) + varint(sum(map(len, parts))), *parts]
+
+
+class Reply:
+    """Reads and encodes the ranges of one response."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._left = REPLY_BYTES_MAX
+
+    @property
+    def room(self) -> Room:
+        return Room(self._left, UNLIMITED, counts_values=False)
+
+    def range(self, query: RangeQuery, moment: Moment) -> Steps[Parts]:
+        """Read and encode a range at a moment that the caller holds, unless the query names a revision."""
+        if query.revision:
+            moment = Moment(query.revision)
+        found = yield from Reading(self._store, query, moment, self.room).result()
+        return (yield from self.encode(found))
+
+    def encode(self, found: RangeResult) -> Steps[Parts]:
+        """The fields of a RangeResponse but the header. Empties `found.kvs`. Raises GrpcError if it is too large."""
+        parts = []
+        response = pb.RangeResponse()
+        size = 0
+        found.kvs.reverse()
+        while found.kvs:
+            kv = found.kvs.pop()  # so they are freed in steps too
+            translation.add_key_values(response.kvs, [msgpack.unpackb(kv)])
+            self._left -= len(kv)
+            size += cost_of(kv)
+            if size >= PART_ROWS:
+                parts.append(response.SerializeToString())  # such encodings can be concatenated
+                response = pb.RangeResponse()
+                yield size
+                size = 0
+        if found.cut or self._left <= 0:
+            text = f'etcdserver: the response is larger than {REPLY_BYTES_MAX} bytes; read it in parts with a limit'
+            raise GrpcError(Code.RESOURCE_EXHAUSTED, text)
+        response.count = found.total
+        response.more = found.more
+        return [*parts, response.SerializeToString()]
+
+
+class Reader:
+    def __init__(self, door: Door) -> None:
+        self._door, self._member, self._store = door, door.member, door.member.store
+        self.long_reads = asyncio.Semaphore(LONG_READS_MAX)
+
+    def range(self, call: Call, request: pb.RangeRequest) -> None:
+        query = translation.query(request)
+        plan = partial(self._range, self._door.caller(call), query)
+        self._when_readable(call, plan, serializable=request.serializable)
+
+    def txn(self, call: Call, asked: translation.Transaction, *, serializable: bool) -> None:
+        """Serve a transaction whose operations are all ranges."""
+        transaction = operations.parse(*asked)
+        self._when_readable(call, partial(self._txn, self._door.caller(call), transaction), serializable=serializable)
+
+    def _range(self, caller: Caller | None, query: RangeQuery) -> Steps[Parts]:
+        self._member.fsm.auth.check_read(caller, query.key, query.end)
+        reply = Reply(self._store)
+        found = yield from self._store.reading(query, reply.room)
+        parts = yield from reply.encode(found)
+        return [self._door.header_field(found.revision), *parts]
+
+    def _txn(self, caller: Caller | None, transaction: operations.Txn) -> Steps[Parts]:
+        store = self._store
+        store.check_whole()
+        self._member.fsm.auth.check_txn(caller, transaction)
+        revision = store.revision
+        succeeded = True
+        with store.holding(revision):
+            for compare in transaction.compares:
+                succeeded = succeeded and (yield from txn.holds_at(store, compare, revision))
+            branch = transaction.success if succeeded else transaction.failure
+            queries = [op for op in branch if isinstance(op, RangeQuery)]
+            for query in queries:
+                store.check_revision(query.revision)
+            reply = Reply(store)
+            header = pb.RangeResponse(header={'revision': revision}).SerializeToString()
+            responses = []
+            with store.holding(min([query.revision or revision for query in queries], default=revision)):
+                for query in queries:
+                    encoded = yield from reply.range(query, Moment(revision))
+                    responses += embedded(3, embedded(1, [header, *encoded]))
+        return [self._door.header_field(revision), message((2, succeeded)), *responses]
+
+    def _when_readable(self, call: Call, plan: Plan, *, serializable: bool) -> None:
+        """Read once the local state is new enough and the client can take the answer.
+
+        As in etcd, a serializable read sees the writes that this member has answered, unless there is no leader.
+        """
+
+        def passed(error: StoreError | None) -> None:
+            if error is None or serializable:
+                call.when_writable(partial(self._read, call, plan))
+            else:
+                call.end(error)
+
+        if serializable and (self._store.revision >= self._door.acknowledged or not self._member.node.leader_id):
+            passed(None)
+        else:
+            self._member.barrier.read(passed)
+
+    def _read(self, call: Call, plan: Plan) -> None:
+        job = Job(plan())
+        if job.advance():
+            call.reply_parts(job.result)
+        else:
+            self._door.serve(call, self._read_long(call, plan, job))
+            call.when_closed(job.close)
+
+    async def _read_long(self, call: Call, plan: Plan, job: Job[Parts]) -> Parts:
+        if self.long_reads.locked():  # a read that waits must hold no memory
+            job.close()
+            job = Job(plan())
+        while True:
+            async with self.long_reads:
+                if call.writable:
+                    return await finish(job)
+            job.close()
+            job = Job(plan())
+            await call.drain()

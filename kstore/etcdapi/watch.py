@@ -1,0 +1,170 @@
+"""etcd's Watch service: the requests of one stream. Source: etcd's server/etcdserver/api/v3rpc/watch.go."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+from kcore.etcd import errors
+from kcore.etcd import messages as pb
+from kcore.network.grpc.calls import Call
+from kstore.errors import Denied
+from kstore.etcdapi.core import Door
+from kstore.etcdapi.failures import status_of
+from kstore.etcdapi.watchers import Watcher, Watchers
+from kstore.model import NO_END, WatchFlag
+
+WATCHERS_MAX = 100_000
+"""The watchers of all streams of a member. Each KiB of a watcher's keys counts as one more."""
+HELD_BYTES_MAX = 64 * 1024
+"""The requests of one stream that may wait for a follower to catch up. More are served at its present revision."""
+NO_WATCH = -1
+_FILTERS = {pb.WatchCreateRequest.NOPUT: WatchFlag.NO_PUT, pb.WatchCreateRequest.NODELETE: WatchFlag.NO_DELETE}
+
+
+class WatchStream:
+    """One call of Watch, with any number of watchers."""
+
+    def __init__(self, door: Door, watchers: Watchers, call: Call) -> None:
+        self._door, self._member, self._hub, self._call = door, door.member, door.member.hub, call
+        self._all = watchers
+        self._watchers: dict[int, Watcher] = {}
+        self._next_id = 0
+        self._held: list[pb.WatchRequest] = []
+        self._held_bytes = 0
+        self._awaited: set[int] | None = None
+        """While a request for progress is unanswered, the watchers that it waits for."""
+        self._notified: dict[int, Watcher] = {}
+        """The watchers that get progress notifications."""
+        self._timer: asyncio.TimerHandle | None = None
+        call.when_closed(self._close)
+
+    def take(self, request: pb.WatchRequest) -> None:
+        """Serve requests in their order. A watch "from now" waits until a follower has the writes before it."""
+        from_now = request.HasField('create_request') and not request.create_request.start_revision
+        if not self._held and not (from_now and self._member.node.leader_id not in (0, self._member.config.id)):
+            self._serve(request)
+            return
+        held = self._held
+        held.append(request)
+        self._held_bytes += 1 + request.ByteSize()
+        if self._held_bytes > HELD_BYTES_MAX:
+            self._release(held)
+        elif len(held) == 1:
+            self._member.barrier.read(lambda _: self._call.run(self._release, held))
+
+    def _release(self, held: list[pb.WatchRequest]) -> None:
+        if held is self._held and not self._call.is_closed:
+            self._held, self._held_bytes = [], 0
+            for request in held:
+                self._serve(request)
+
+    def _serve(self, request: pb.WatchRequest) -> None:
+        match request.WhichOneof('request_union'):
+            case 'create_request':
+                self._create(request.create_request)
+            case 'cancel_request' if request.cancel_request.watch_id in self._watchers:
+                self._cancel(request.cancel_request.watch_id)
+            case 'progress_request' if self._awaited is None:
+                self._report_progress()
+
+    def _send(self, revision: int = 0, **fields: object) -> None:
+        self._call.send(self._door.header_field(revision) + pb.WatchResponse(**fields).SerializeToString())
+
+    # -- watchers ------------------------------------------------------------------------------------------------
+
+    def _create(self, request: pb.WatchCreateRequest) -> None:
+        key, end, watch_id = request.key or b'\0', request.range_end or None, request.watch_id
+        if reason := self._refusal(request, key, end):
+            self._send(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
+            return
+        if not watch_id:
+            while self._next_id in self._watchers:
+                self._next_id += 1
+            watch_id, self._next_id = self._next_id, self._next_id + 1
+        flags = request.prev_kv * WatchFlag.PREV_KV + sum(_FILTERS.get(one, 0) for one in set(request.filters))
+        now = self._hub.published
+        self._send(now, watch_id=watch_id, created=True)
+        watcher = Watcher(
+            self._all, self._call, self._all.scope(key, end, flags), request.start_revision or now + 1, watch_id
+        )
+        watcher.accepts_fragments = request.fragment
+        watcher.on_settled = partial(self._settled, watch_id)
+        self._watchers[watch_id] = watcher
+        if request.progress_notify:
+            self._notified[watch_id] = watcher
+            self._timer = self._timer or self._later()
+
+    def _refusal(self, request: pb.WatchCreateRequest, key: bytes, end: bytes | None) -> str:
+        if request.start_revision < 0:
+            return str(errors.COMPACTED())
+        try:
+            self._member.fsm.auth.check_read(self._door.caller(self._call), key, end)
+        except Denied as e:
+            status = status_of(e) or errors.PERMISSION_DENIED()
+            return f'rpc error: code = {status.code.text} desc = {status}'
+        if end is not None and end != NO_END and key >= end:
+            return 'mvcc: watcher range is empty'
+        if request.watch_id and request.watch_id in self._watchers:
+            return 'mvcc: duplicate watch ID provided on the WatchStream'
+        if self._all.weight >= WATCHERS_MAX:
+            return f'etcdserver: this member has reached its limit of {WATCHERS_MAX} watchers'
+        return ''
+
+    def _cancel(self, watch_id: int) -> None:
+        """Events from before the request are sent first."""
+        self._watchers[watch_id].settle()
+        self._send(watch_id=watch_id, canceled=True)
+        self._remove(watch_id)
+
+    def _settled(self, watch_id: int) -> None:
+        if compacted := self._watchers[watch_id].compacted:
+            response = pb.WatchResponse(header=self._door.header(), watch_id=watch_id, canceled=True)
+            response.header.revision, response.compact_revision = 0, compacted
+            self._call.send(response.SerializeToString())
+            self._remove(watch_id)
+        else:
+            self._await_no_more(watch_id)
+
+    def _remove(self, watch_id: int) -> None:
+        self._watchers.pop(watch_id).close()
+        self._notified.pop(watch_id, None)
+        self._await_no_more(watch_id)
+
+    def _close(self) -> None:
+        for watcher in self._watchers.values():
+            watcher.close()
+        self._watchers.clear()
+        self._all.forget(self._call)
+        if self._timer is not None:
+            self._timer.cancel()
+
+    # -- progress ------------------------------------------------------------------------------------------------
+
+    def _report_progress(self) -> None:
+        """Send a progress notification with the revision that all watchers have reached, as soon as none is behind.
+
+        etcd's client resumes after that revision, so none is sent while a watcher's start revision is still higher.
+        """
+        self._awaited = {watch_id for watch_id, watcher in self._watchers.items() if not watcher.settle()} or None
+        now = self._hub.published
+        if self._awaited is None and all(watcher.start <= now + 1 for watcher in self._watchers.values()):
+            self._send(now, watch_id=NO_WATCH)
+
+    def _await_no_more(self, watch_id: int) -> None:
+        if self._awaited is not None:
+            self._awaited.discard(watch_id)
+            if not self._awaited:
+                self._report_progress()
+
+    def _later(self) -> asyncio.TimerHandle:
+        return asyncio.get_running_loop().call_later(self._member.config.watch_progress_s, self._notify)
+
+    def _notify(self) -> None:
+        """Send the present revision to each watcher that asked for it and had no event in the last interval."""
+        now = self._hub.published
+        for watch_id, watcher in self._notified.items():
+            if watcher.settle() and watcher.is_quiet and watcher.start <= now + 1 and self._call.writable:
+                self._send(now, watch_id=watch_id)
+            watcher.is_quiet = True
+        self._timer = self._later() if self._notified else None

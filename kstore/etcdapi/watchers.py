@@ -1,0 +1,349 @@
+"""The watchers of etcd's clients: each gets every event from its first revision on, once and in order.
+
+The watchers of one scope on one stream form a group, which listens to a feed of the hub (see kstore.mvcc.watch), whose
+events are encoded once for all watchers. Groups are served a few at a time, so that requests need not wait for all.
+Nothing is buffered for a client that does not read: its watchers note where they fell behind, and read history from
+there when it reads again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property, partial
+from itertools import groupby
+from typing import Protocol
+
+import msgpack
+
+from kcore.etcd import messages as pb
+from kstore.errors import Compacted, Corrupt
+from kstore.etcdapi import translation
+from kstore.etcdapi.core import Door
+from kstore.model import WatchFlag
+from kstore.mvcc.store import Change, Store
+from kstore.mvcc.watch import FRAGMENT_BYTES, Backlog, Encoding, Fragments, Scope
+
+_PREV_KV = int(WatchFlag.PREV_KV)
+STREAM_WEIGHT, WATCHER_WEIGHT = 1.5, 0.2
+"""What a frame costs for each stream and for each of its watchers: see `kstore.mvcc.watch.Listener.weight`."""
+WEIGHT_AT_ONCE = 48
+"""The weight of the groups that are served in one event-loop iteration."""
+GATHER_BYTES = 64 * 1024
+"""The size at which the responses for a group's watchers are sent, and the client's pace is checked."""
+
+
+class Batch:
+    """The events of whole revisions, as watch responses that lack only the watch id."""
+
+    def __init__(self, door: Door, events: list[bytes], revision: int) -> None:
+        self._door, self._events, self._revision = door, events, revision
+        self.count, self.size = len(events), sum(map(len, events))
+
+    @cached_property
+    def responses(self) -> list[bytes]:
+        """Large batches are split between revisions, because many clients refuse a message of over 4 MiB."""
+        return [b''.join([self._door.header_field(revision), *events]) for revision, events in self._parts()]
+
+    @cached_property
+    def fragments(self) -> list[bytes]:
+        """The responses for a client that accepts fragments: a large revision is split too."""
+        more = pb.WatchResponse(fragment=True).SerializeToString()
+        found = []
+        for revision, events in self._parts():
+            header = self._door.header_field(revision)
+            *first, last = _bundles([event] for event in events)
+            found += [*(header + more + b''.join(bundle) for bundle in first), header + b''.join(last)]
+        return found
+
+    def _parts(self) -> list[tuple[int, list[bytes]]]:
+        if self.size <= FRAGMENT_BYTES or _revision_of(self._events[0]) == _revision_of(self._events[-1]):
+            return [(self._revision, self._events)]
+        *first, last = _bundles(list(events) for _, events in groupby(self._events, _revision_of))
+        return [*((_revision_of(events[-1]), events) for events in first), (self._revision, last)]
+
+
+def _revision_of(event: bytes) -> int:
+    return int(pb.WatchResponse.FromString(event).events[0].kv.mod_revision)
+
+
+def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
+    """Join groups of events to bundles of at most FRAGMENT_BYTES. A larger group is a bundle by itself."""
+    bundle: list[bytes] = []
+    size = 0
+    for group in groups:
+        more = sum(map(len, group))
+        if bundle and size + more > FRAGMENT_BYTES:
+            yield bundle
+            bundle, size = [], 0
+        bundle += group
+        size += more
+    yield bundle
+
+
+class _Protobuf(Encoding):
+    """An event is an encoded `events` field of a WatchResponse."""
+
+    def __init__(self, door: Door) -> None:
+        self._door = door
+
+    def event(self, store: Store, change: Change, flags: int) -> bytes:
+        response = pb.WatchResponse()
+        event = response.events.add(kv=translation.key_value(msgpack.unpackb(change.key_value)))
+        if not change.is_put:
+            event.type = pb.Event.DELETE
+        if flags & _PREV_KV and (previous := store.previous(change)):
+            event.prev_kv.CopyFrom(translation.key_value(msgpack.unpackb(previous)))
+        return bytes(response.SerializeToString())
+
+    def past_event(self, store: Store, change: Change, flags: int) -> bytes:
+        """An event of the compacted revision has no previous value."""
+        return self.event(store, change, flags if change.revision > store.compacted else 0)
+
+    def batch(self, feed: int, events: list[bytes], revision: int) -> Batch:
+        return Batch(self._door, events, revision)
+
+    def fragment(self, events: list[bytes]) -> bytes:
+        return b''.join(events)
+
+    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> Batch:
+        batch = Batch(self._door, fragments.parts, revision)  # a fragment has one revision, so it can pass for an event
+        batch.count = fragments.count
+        return batch
+
+
+class Outlet(Protocol):
+    """What a watcher needs of a call."""
+
+    @property
+    def writable(self) -> bool: ...
+
+    def send_all(self, messages: Sequence[bytes]) -> None: ...
+
+    def when_writable(self, callback: Callable[[], object]) -> None: ...
+
+
+class Watcher:
+    """One watch. It must be closed."""
+
+    def __init__(self, watchers: Watchers, outlet: Outlet, scope: Scope, start: int, watch_id: int = 0) -> None:
+        self._watchers, self.outlet, self.scope, self.start = watchers, outlet, scope, start
+        self._id_field: bytes = pb.WatchResponse(watch_id=watch_id).SerializeToString()
+        self.accepts_fragments = False
+        self.is_quiet = True
+        """Cleared whenever events are sent."""
+        self.behind = 0
+        """The first revision that must be read from history; 0 while the feed serves this watcher."""
+        self.backlog = Backlog()
+        self.on_settled: Callable[[], None] = lambda: None
+        """Called when the watcher has caught up, or when it was closed because its next revision is compacted."""
+        self.compacted = 0
+        """In the second case, the oldest revision that is left."""
+        self.group = watchers.add(self)
+        if start <= watchers.hub.published:
+            self.fall_behind(start)
+
+    def add_responses(self, batch: Batch, messages: list[bytes]) -> None:
+        """Append what must be sent to this watcher for the batch."""
+        self.is_quiet = False
+        for response in batch.fragments if self.accepts_fragments else batch.responses:
+            messages.append(response + self._id_field)  # noqa: PERF401 — there is nearly always one
+
+    def fall_behind(self, revision: int) -> None:
+        self.behind = self.behind or max(revision, self.start)
+        self._watchers.catch_up(self)
+
+    def settle(self) -> bool:
+        """Send the events that the feed still holds. Returns whether the client has all up to the present."""
+        self._watchers.hub.settle(self.scope)
+        self.group.flush()
+        return not self.behind
+
+    def close(self) -> None:
+        self._watchers.remove(self)
+
+
+class Group:
+    """The watchers of one scope and one outlet. Flush it wherever its feed is settled."""
+
+    def __init__(self, all_watchers: Watchers, outlet: Outlet, scope: Scope) -> None:
+        self._all, self._outlet = all_watchers, outlet
+        self._batches: list[tuple[Batch, int]] = []
+        self.watchers: dict[Watcher, None] = {}
+        self.feed = all_watchers.hub.join(scope, self)
+
+    @property
+    def weight(self) -> float:
+        return STREAM_WEIGHT + WATCHER_WEIGHT * len(self.watchers)
+
+    def deliver(self, batch: Batch, first: int) -> None:
+        if not self._batches:
+            self._all.enqueue(self)
+        self._batches.append((batch, first))
+        self._all.hub.events += batch.count * (len(self.watchers) - 1)  # the hub has counted one
+
+    def flush(self) -> None:
+        """Send what was delivered."""
+        batches, self._batches = self._batches, []
+        messages: list[bytes] = []
+        size, writable = 0, self._outlet.writable
+        for batch, first in batches:
+            for watcher in tuple(self.watchers):
+                if watcher.behind:
+                    continue
+                if first < watcher.start or not writable:
+                    watcher.fall_behind(first)
+                    continue
+                watcher.add_responses(batch, messages)
+                size += batch.size
+                if size >= GATHER_BYTES:
+                    self._outlet.send_all(messages)
+                    messages, size, writable = [], 0, self._outlet.writable
+        self._outlet.send_all(messages)
+
+
+def _weight(scope: Scope) -> int:
+    return 1 + (len(scope.key) + len(scope.end or b'')) // 1024
+
+
+class Watchers:
+    """All watchers of a door. Serves those that are behind, a slice of history in each event-loop iteration."""
+
+    def __init__(self, door: Door) -> None:
+        self._door, self._store, self.hub = door, door.member.store, door.member.hub
+        self._encoding = _Protobuf(door)
+        self._all: dict[Watcher, None] = {}
+        self._groups: dict[tuple[Outlet, Scope], Group] = {}
+        self._queue: deque[Group] = deque()
+        """The groups that have something to send. While there is one, `_flush` is scheduled."""
+        self._due: dict[Watcher, None] = {}
+        """The watchers that are behind and whose client reads. The newest is served first, as it is least behind."""
+        self._blocked: dict[Outlet, dict[Watcher, None]] = {}
+        self._is_scheduled = False
+        self.weight = 0
+        """The number of watchers, and one more for each KiB of their keys."""
+        self.hub.on_restart = self._restart
+        door.slow_watchers = lambda: sum(bool(watcher.behind) for watcher in self._all)
+
+    def scope(self, key: bytes, end: bytes | None, flags: int = 0) -> Scope:
+        return Scope(key, end, flags, self._encoding)
+
+    def add(self, watcher: Watcher) -> Group:
+        self.hub.settle(watcher.scope)
+        place = watcher.outlet, watcher.scope
+        group = self._groups[place] = self._groups.get(place) or Group(self, *place)
+        group.flush()
+        group.watchers[watcher] = None
+        self._all[watcher] = None
+        self.hub.watches += 1
+        self.weight += _weight(watcher.scope)
+        return group
+
+    def remove(self, watcher: Watcher) -> None:
+        if watcher in self._all:
+            del self._all[watcher]
+            self._due.pop(watcher, None)
+            self._blocked.get(watcher.outlet, {}).pop(watcher, None)
+            self.hub.watches -= 1
+            self.weight -= _weight(watcher.scope)
+            group = watcher.group
+            del group.watchers[watcher]
+            if not group.watchers:
+                del self._groups[watcher.outlet, watcher.scope]
+                self.hub.leave(group.feed, group)
+
+    def enqueue(self, group: Group) -> None:
+        if not self._queue:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._queue.append(group)
+
+    def _flush(self) -> None:
+        budget: float = WEIGHT_AT_ONCE
+        while self._queue and budget > 0:
+            group = self._queue.popleft()
+            budget -= group.weight
+            group.flush()
+        if self._queue:
+            asyncio.get_running_loop().call_soon(self._flush)
+
+    def forget(self, outlet: Outlet) -> None:
+        """Drop what is known of an outlet that has closed."""
+        self._blocked.pop(outlet, None)
+
+    def catch_up(self, watcher: Watcher) -> None:
+        outlet = watcher.outlet
+        if outlet.writable:
+            self._due[watcher] = None
+            self._schedule()
+        elif outlet in self._blocked:
+            self._blocked[outlet][watcher] = None
+        else:
+            self._blocked[outlet] = {watcher: None}
+            outlet.when_writable(partial(self._unblock, outlet))
+
+    def _unblock(self, outlet: Outlet) -> None:
+        self._due |= dict.fromkeys(reversed(self._blocked.pop(outlet, {})))  # the first to wait is served first
+        self._schedule()
+
+    def _restart(self, served: int) -> None:
+        """Resume all watchers from history, because a snapshot has replaced the state."""
+        for watcher in tuple(self._all):
+            watcher.group.flush()
+            watcher.fall_behind(served + 1)
+
+    def _schedule(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._pump)
+
+    def _pump(self) -> None:
+        self._is_scheduled = False
+        if not self._store.whole:
+            return  # `_restart` comes when the snapshot is in
+        slices: dict[tuple[Scope, int], tuple[Batch | None, int]] = {}
+        budget = self.hub.history_records
+        with contextlib.suppress(Corrupt):  # the member closes all connections, and ends
+            while self._due and budget > 0:
+                watcher, _ = self._due.popitem()
+                budget -= self._serve(watcher, slices)
+        if self._due:
+            self._schedule()
+
+    def _serve(self, watcher: Watcher, slices: dict[tuple[Scope, int], tuple[Batch | None, int]]) -> int:
+        """Send one slice of history if the client reads, and return the cost. `slices` has those read just before."""
+        place, cost = (watcher.scope, watcher.behind), 1
+        if watcher.outlet.writable and watcher.behind <= self.hub.published:
+            found = slices.get(place)
+            if found is None:
+                before = self.hub.history_cost
+                try:
+                    found = self._read(watcher)
+                except Compacted as e:
+                    watcher.compacted = e.compact_revision
+                    watcher.close()
+                    watcher.on_settled()
+                    return cost
+                cost += self.hub.history_cost - before
+                if not watcher.backlog.revision:
+                    slices[place] = found
+            batch, last = found
+            watcher.behind = last + 1
+            if batch is not None:
+                messages: list[bytes] = []
+                watcher.add_responses(batch, messages)
+                watcher.outlet.send_all(messages)
+        if watcher.behind <= self.hub.published:
+            self.catch_up(watcher)
+        else:
+            self.hub.settle(watcher.scope)  # history has covered the pending events
+            watcher.group.flush()
+            watcher.behind = 0
+            watcher.on_settled()
+        return cost
+
+    def _read(self, watcher: Watcher) -> tuple[Batch | None, int]:
+        """The next slice of a watcher's history, and its last revision."""
+        events, last = self.hub.history(watcher.scope, watcher.behind, watcher.backlog)
+        return Batch(self._door, events, last) if events else None, last

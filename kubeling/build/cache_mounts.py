@@ -1,0 +1,67 @@
+"""The directories behind `RUN --mount=type=cache`, which are entries of the builder's cache."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from knode.images.layers.overlay import FILES
+from knode.node.linux.userns import Ids
+from kubeling.build import layers
+from kubeling.build.cache import FACTS, Cache, key_of
+from kubeling.build.copying import copy_into
+from kubeling.build.inputs import Input
+from kubeling.build.steps import Copy, Mount, Run, Stage
+
+
+class CacheMounts:
+    """The cache mounts of one build. Methods raise BuildError and OSError."""
+
+    def __init__(self, cache: Cache, ids: Ids, namespace: str) -> None:
+        """namespace: builds with different ones share no cache mounts."""
+        self._cache = cache
+        self._ids = ids
+        self._namespace = namespace
+        self.directory = cache.root / f'mounts-{ids}'
+        self._emptied: set[str] = set()
+        """The ids of the cache mounts that this build has begun anew."""
+
+    def empty(self, stages: Sequence[Stage]) -> None:
+        """Give the cache mounts of these stages new entries. Another build may still use the old ones."""
+        commands = [step.action for stage in stages for step in stage.steps if isinstance(step.action, Run)]
+        ids = {self._id(mount) for command in commands for mount in command.mounts if mount.kind == 'cache'}
+        for cache_id in sorted(ids - self._emptied):
+            self._cache.record(key_of('generation', cache_id), {'uid': self._cache.env.new_uid()})
+        self._emptied |= ids
+
+    def entry(self, mount: Mount, first: Input | None) -> Path:
+        """The entry of a cache mount, which is created at its first use. first: the files with which it begins."""
+        cache_id = self._id(mount)
+        generation = self._cache.recall(key_of('generation', cache_id)).values()
+        entry = self.directory / key_of(cache_id, mount.uid, mount.gid, mount.mode, first and first.digest, *generation)
+        if not self._cache.use(entry):
+            draft = self._cache.draft()
+            picks = first.picks() if first else []
+            copy_into(self._ids, draft, picks, Copy((), f'/{FILES}/', f'{mount.uid}:{mount.gid}'))
+            os.chmod(draft / FILES, mount.mode)
+            layers.publish(draft, entry)
+        return entry
+
+    def record_size(self, entry: Path) -> None:
+        """Measure an entry that a step has used, for the trimming of the cache."""
+        self._cache.write(entry / FACTS, {'bytes': layers.disk_bytes(entry)})
+
+    def _id(self, mount: Mount) -> str:
+        return f'{self._namespace}/{mount.id}' if self._namespace else mount.id
+
+
+def lock(entry: Path) -> None:
+    """Lock a cache mount until the process ends."""
+    fd = os.open(entry, os.O_RDONLY)
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.write(1, b'waiting for another build that uses the same cache mount\n')
+        fcntl.flock(fd, fcntl.LOCK_EX)

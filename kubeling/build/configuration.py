@@ -1,0 +1,108 @@
+"""The instructions that change an image's configuration.
+
+Source: the image specifications of OCI and Docker; BuildKit's frontend/dockerfile/dockerfile2llb/convert.go.
+"""
+
+from __future__ import annotations
+
+import re
+import signal
+
+from kcore.meta.objects import Obj
+from kubeling.build.actions import Scope
+from kubeling.build.budget import ENTRY
+from kubeling.build.dockerfile import Instruction
+from kubeling.build.errors import BuildError
+
+_PORTS = re.compile(r'(?:.*:)?([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp)?)?')
+_UNITS_NS = {'ns': 1, 'us': 10**3, 'µs': 10**3, 'ms': 10**6, 's': 10**9, 'm': 60 * 10**9, 'h': 3600 * 10**9}
+_DURATION = re.compile(rf'([0-9]{{1,9}}(?:\.[0-9]*)?|\.[0-9]+)({"|".join(_UNITS_NS)})')
+_REAL_TIME_SIGNAL = re.compile(r'RTMIN(?:\+\d\d?)?|RTMAX(?:-\d\d?)?|[1-9]\d?')
+
+
+def apply(scope: Scope, *, has_command: bool) -> None:
+    """Change the stage's configuration. has_command: an earlier CMD belongs to this stage. Raises BuildError."""
+    instruction, config, arguments = scope.instruction, scope.stage.config, scope.instruction.arguments
+    match instruction.name:
+        case 'ENV':
+            set_environment(scope.stage.config, values := _pairs(scope))
+            scope.stage.variables |= values
+        case 'LABEL':
+            config.setdefault('Labels', {}).update(_pairs(scope))
+        case 'CMD':
+            config['Cmd'] = scope.command(arguments)
+        case 'ENTRYPOINT':
+            config['Entrypoint'] = scope.command(arguments) if arguments != ('',) or instruction.is_json else []
+            if not has_command:
+                config.pop('Cmd', None)
+        case 'EXPOSE':
+            for word in (word for argument in arguments for word in scope.word(argument).split()):
+                ports = _ports(word)
+                scope.budget.spend(2 * ENTRY * len(ports))
+                config.setdefault('ExposedPorts', {}).update({port: {} for port in ports})
+        case 'VOLUME':
+            if not all(paths := [scope.word(argument.strip()) for argument in arguments]):
+                raise BuildError('a volume needs a path')
+            config.setdefault('Volumes', {}).update({path: {} for path in paths})
+        case 'USER':
+            config['User'] = scope.word(arguments[0])
+        case 'WORKDIR':
+            config['WorkingDir'] = scope.path(scope.word(arguments[0]))
+        case 'SHELL':
+            config['Shell'] = list(arguments)
+        case 'STOPSIGNAL':
+            config['StopSignal'] = _signal(scope.word(arguments[0]))
+        case 'HEALTHCHECK':
+            config['Healthcheck'] = _health(instruction)
+        case 'ONBUILD':
+            config.setdefault('OnBuild', []).append(instruction.with_heredocs(arguments[0]))
+        case 'MAINTAINER':
+            scope.stage.document['author'] = arguments[0]
+
+
+def environment(config: Obj) -> dict[str, str]:
+    return dict(pair.partition('=')[::2] for pair in config.get('Env', ()))
+
+
+def set_environment(config: Obj, values: dict[str, str]) -> None:
+    config['Env'] = [f'{name}={value}' for name, value in (environment(config) | values).items()]
+
+
+def _pairs(scope: Scope) -> dict[str, str]:
+    words = [scope.word(argument) for argument in scope.instruction.arguments]
+    if not all(words[::2]):
+        raise BuildError(f'{scope.instruction.name} needs a name before =')
+    return dict(zip(words[::2], words[1::2], strict=True))
+
+
+def _ports(word: str) -> list[str]:
+    found = _PORTS.fullmatch(word.lower())
+    if not found or not int(found[1]) <= int(found[2] or found[1]) <= 65535:
+        raise BuildError(f'{word} is not a port, as in 80, 53/udp or 8000-8010')
+    return [f'{port}/{found[3] or "tcp"}' for port in range(int(found[1]), int(found[2] or found[1]) + 1)]
+
+
+def _signal(text: str) -> str:
+    name = text.upper().removeprefix('SIG')
+    if f'SIG{name}' not in signal.Signals.__members__ and not _REAL_TIME_SIGNAL.fullmatch(name):
+        raise BuildError(f'{text} is not a signal')
+    return text
+
+
+def _health(instruction: Instruction) -> Obj:
+    kind, *command = instruction.arguments
+    if kind == 'NONE':
+        return {'Test': ['NONE']}
+    check: Obj = {'Test': ['CMD' if instruction.is_json else 'CMD-SHELL', *command]}
+    for flag, [text] in instruction.flags.items():
+        if flag == 'retries' and not re.fullmatch(r'[0-9]{0,9}', text):
+            raise BuildError(f'--retries={text} is not a number')
+        if value := int(text or 0) if flag == 'retries' else _nanoseconds(flag, text):
+            check[flag.title().replace('-', '')] = value
+    return check
+
+
+def _nanoseconds(flag: str, text: str) -> int:
+    if text != '0' and _DURATION.sub('', text):
+        raise BuildError(f'--{flag}={text} is not a duration such as 30s or 1m30s')
+    return sum(round(float(number) * _UNITS_NS[unit]) for number, unit in _DURATION.findall(text))

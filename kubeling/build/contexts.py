@@ -1,0 +1,72 @@
+"""Finds and reads the Dockerfile and the `.dockerignore` of a context. A link among them must stay inside it."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from kubeling.build import dockerfile
+from kubeling.build.errors import BuildError
+from kubeling.build.patterns import Patterns
+from kubeling.build.steps import Context
+
+STANDARD_INPUT = '-'
+DOCKERFILES = ('Dockerfile', 'dockerfile', 'Containerfile')
+
+
+def find_dockerfile(directory: str, given: str | None) -> str:
+    """The path of the Dockerfile, which is `given` if the user has named one. Raises BuildError."""
+    if not os.path.isdir(directory):
+        is_remote = '://' in directory or directory.startswith('git@')
+        advice = '; the context is a directory, or - for standard input' if is_remote else ''
+        raise BuildError(f'{directory} is not a directory{advice}')
+    usual = [os.path.normpath(f'{directory}/{name}') for name in DOCKERFILES]
+    found = given or next(filter(os.path.lexists, usual), '')
+    if not found:
+        raise BuildError(f'there is no Dockerfile in {directory}; name one with -f')
+    return found
+
+
+def read(file: str, most_bytes: int) -> bytes:
+    """The content of a file or of standard input. Raises BuildError, OSError."""
+    with os.fdopen(os.dup(0), 'rb') if file == STANDARD_INPUT else Path(file).open('rb') as opened:
+        data = opened.read(most_bytes + 1)
+    if len(data) > most_bytes:
+        raise BuildError(f'{file} has more than {most_bytes} bytes')
+    return data
+
+
+def text_of(file: str, directory: str) -> str:
+    """The text of a Dockerfile or an ignore file for the context `directory`. Raises BuildError, OSError."""
+    if file != STANDARD_INPUT and _lies_in(file, directory):
+        if not Path(os.path.realpath(file)).is_relative_to(os.path.realpath(directory)):
+            raise BuildError(f'{file} is a link that leads out of the context')
+        if os.path.islink(file) and not os.path.exists(file):
+            raise BuildError(f'{file} is a link that leads to no file')
+        if os.path.exists(file) and not os.path.isfile(file):
+            raise BuildError(f'{file} is not a regular file')
+    return dockerfile.decode(read(file, dockerfile.BYTES_MAX))
+
+
+def _lies_in(file: str, directory: str) -> bool:
+    """Whether the path of a file passes through a directory, under whatever name."""
+    real = os.path.realpath(directory)
+    return any(os.path.realpath(parent) == real for parent in Path(os.path.abspath(file)).parents)
+
+
+def context(directory: str, file: str = STANDARD_INPUT) -> Context:
+    """A directory with the patterns that it ignores. file: the Dockerfile, whose own list comes first.
+
+    Raises BuildError, OSError.
+    """
+    lists = [os.path.normpath(f'{directory}/{name}') for name in ('.dockerignore', '.containerignore')]
+    if file != STANDARD_INPUT:
+        lists.insert(0, f'{file}.dockerignore')
+    found = next(filter(os.path.lexists, lists), '')
+    text = text_of(found, directory) if found else ''
+    lines = [line for line in text.split('\n') if not line.startswith('#')]
+    try:
+        Patterns(lines)
+    except BuildError as e:
+        raise BuildError(f'{found}: {e}') from None
+    return Context(Path(os.path.realpath(directory)), tuple(lines))

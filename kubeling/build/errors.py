@@ -1,0 +1,40 @@
+"""Failures of a build."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from kclient.blocking.errors import CommandError
+from knode.images.layers.errors import LayerError
+from knode.node.errors import ImageError, os_text
+
+
+class BuildError(CommandError):
+    """The build cannot go on. line: the line of the Dockerfile that is the cause; 0 if none is."""
+
+    def __init__(self, message: str, line: int = 0) -> None:
+        super().__init__(message)
+        self.line = line
+
+
+class DamagedCache(BuildError):
+    """Damaged entries of the cache were found and removed. The same build can now make or fetch them again."""
+
+
+@contextmanager
+def at(line: int) -> Iterator[None]:
+    """Turn the failures of a block into a BuildError with this line, unless they have one."""
+    try:
+        yield
+    except BuildError as e:
+        e.line = e.line or line
+        raise
+    except (ImageError, LayerError) as e:
+        raise BuildError(str(e), line) from e
+    except BrokenPipeError:
+        raise
+    except OSError as e:
+        if isinstance(e.filename, bytes):
+            e.filename = e.filename.decode(errors='replace')
+        raise BuildError(os_text(e), line) from e

@@ -1,0 +1,175 @@
+"""Images in the cache: those that were built and those that were pulled, and their form in archives.
+
+Source: the OCI image specification; Docker's image specification 1.2 for manifest.json.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import tarfile
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from io import BytesIO
+from pathlib import Path
+from typing import IO, NamedTuple
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from knode.images.archive import ArchivedImage, Member, open_archive
+from knode.images.reference import Reference, parse
+from knode.images.registry import manifests
+from kubeling.build.cache import Cache, key_of, location, opened
+from kubeling.build.platforms import Platform
+
+_COMPRESSIONS = {b'\x1f\x8b': '+gzip', b'\x28\xb5': '+zstd'}
+
+
+class Layer(NamedTuple):
+    digest: str
+    """The digest of the blob, which is compressed if it differs from `diff_id`."""
+    size: int
+    diff_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    config_text: bytes
+    layers: tuple[Layer, ...]
+    pulled_as: str = ''
+    """The digest that its name had at the registry; empty if it was not pulled."""
+
+    @property
+    def id(self) -> str:
+        return manifests.digest_of(self.config_text)
+
+    @property
+    def document(self) -> Obj:
+        return manifests.decode(self.config_text, 'configuration')
+
+
+def keep(cache: Cache, image: Image, name: Reference, pulled_for: Platform | None = None) -> None:
+    """Record an image under a name. pulled_for: the platform that a registry was asked for."""
+    fact = {'config': image.config_text.decode(), 'layers': image.layers, 'pulled_as': image.pulled_as}
+    cache.record(_key(name, pulled_for), fact)
+
+
+def _key(name: Reference, pulled_for: Platform | None) -> str:
+    return key_of('image', name.key, str(pulled_for).removeprefix('linux/') if pulled_for else '')
+
+
+def find(cache: Cache, name: Reference, pulled_for: Platform | None = None) -> Image | None:
+    """The image that `keep` has recorded, if the cache still has all of it."""
+    if not (found := cache.recall(_key(name, pulled_for))):
+        return None
+    layers = tuple(Layer(*layer) for layer in found['layers'])
+    image = Image(found['config'].encode(), layers, found.get('pulled_as', ''))
+    return image if all(cache.has_blob(layer.digest, layer.size) for layer in image.layers) else None
+
+
+@contextmanager
+def built(name: str) -> Iterator[ArchivedImage | None]:
+    """The image that was last built with this name, for loading; None if there is none. Raises ImageError, OSError."""
+    reference = parse(name)
+    if not location().is_dir():
+        yield None
+        return
+    with opened(Env.real()) as cache, ExitStack() as stack:
+        image = find(cache, reference)
+        yield stack.enter_context(as_archived(cache, image, [reference])) if image else None
+
+
+@contextmanager
+def as_archived(cache: Cache, image: Image, names: Sequence[Reference], digest: str = '') -> Iterator[ArchivedImage]:
+    """The image in the form that nodes load."""
+    config = manifests.config(image.config_text)
+    with ExitStack() as stack:
+        files = [stack.enter_context(cache.blob(layer.digest).open('rb')) for layer in image.layers]
+        members = tuple(Member(file, 0, layer.size) for file, layer in zip(files, image.layers, strict=True))
+        yield ArchivedImage(tuple(map(str, names)), digest, image.config_text, config, members, config.platform)
+
+
+def from_archive(cache: Cache, path: Path, platform: Platform) -> Image:
+    """Copy the image of an OCI layout or of `docker save` into the cache. Raises ImageError, OSError."""
+    with open_archive(path) as found:
+        image = found[0] if len(found) == 1 else _best(found, platform)
+        manifests.check_runnable(image.config, len(image.layers))
+        pairs = zip(image.layers, image.config.diff_ids, strict=True)
+        return Image(image.config_text, tuple(Layer(*store(cache, blob.chunks()), diff_id) for blob, diff_id in pairs))
+
+
+def _best(found: Sequence[ArchivedImage], platform: Platform) -> ArchivedImage:
+    named = [(Platform.named_in(manifests.decode(image.config_text, 'configuration')), image) for image in found]
+    return platform.best(named) or manifests.best(((image.platform, image) for image in found), platform.architecture)
+
+
+def store(cache: Cache, chunks: Iterable[bytes]) -> tuple[str, int]:
+    """Add a blob, and return its digest and its size."""
+    path, summed, size = cache.draft() / 'blob', hashlib.sha256(), 0
+    with path.open('wb') as file:
+        for chunk in chunks:
+            summed.update(chunk)
+            size += file.write(chunk)
+    cache.add_blob(path, digest := f'sha256:{summed.hexdigest()}')
+    return digest, size
+
+
+def manifest(cache: Cache, image: Image) -> bytes:
+    layers = []
+    for layer in image.layers:
+        with cache.blob(layer.digest).open('rb') as file:
+            compression = _COMPRESSIONS.get(file.read(2), '') if layer.digest != layer.diff_id else ''
+        layers.append(_descriptor(f'application/vnd.oci.image.layer.v1.tar{compression}', layer.digest, layer.size))
+    config = _descriptor(manifests.CONFIGS[0], image.id, len(image.config_text))
+    return encode({'schemaVersion': 2, 'mediaType': manifests.MANIFESTS[0], 'config': config, 'layers': layers})
+
+
+def documents(cache: Cache, image: Image, names: Sequence[Reference]) -> dict[str, bytes]:
+    """The files besides the layers that make both an OCI layout and what `docker load` reads, by their paths.
+
+    Each comes after those that it names.
+    """
+    text = manifest(cache, image)
+    entry = _descriptor(manifests.MANIFESTS[0], manifests.digest_of(text), len(text))
+    named = [
+        entry | {'annotations': {'io.containerd.image.name': str(name), 'org.opencontainers.image.ref.name': name.tag}}
+        for name in names
+    ]
+    paths = [blob_path(layer.digest) for layer in image.layers]
+    return {
+        blob_path(image.id): image.config_text,
+        blob_path(entry['digest']): text,
+        'oci-layout': encode({'imageLayoutVersion': '1.0.0'}),
+        'manifest.json': encode([{'Config': blob_path(image.id), 'RepoTags': list(map(str, names)), 'Layers': paths}]),
+        'index.json': encode({'schemaVersion': 2, 'mediaType': manifests.INDEXES[0], 'manifests': named or [entry]}),
+    }
+
+
+def write_archive(cache: Cache, image: Image, names: Sequence[Reference], out: IO[bytes]) -> None:
+    """Write an archive that is both an OCI layout and what `docker load` reads."""
+    with tarfile.open(fileobj=out, mode='w|', bufsize=1 << 18) as archive:
+
+        def add(name: str, size: int, content: IO[bytes]) -> None:
+            member = tarfile.TarInfo(name)
+            member.size = size
+            archive.addfile(member, content)
+
+        for name, data in documents(cache, image, names).items():
+            add(name, len(data), BytesIO(data))
+        for layer in dict.fromkeys(image.layers):
+            with cache.blob(layer.digest).open('rb') as file:
+                add(blob_path(layer.digest), layer.size, file)
+
+
+def encode(document: object) -> bytes:
+    return json.dumps(document, ensure_ascii=False, separators=(',', ':'), sort_keys=True).encode(errors='replace')
+
+
+def _descriptor(media_type: str, digest: str, size: int) -> Obj:
+    return {'mediaType': media_type, 'digest': digest, 'size': size}
+
+
+def blob_path(digest: str) -> str:
+    """The place of a blob in an OCI layout."""
+    return f'blobs/{digest.replace(":", "/")}'

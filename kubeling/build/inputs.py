@@ -1,0 +1,160 @@
+"""What steps read besides the layers below them: images, the files of contexts and stages, and downloads."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import posixpath
+import shutil
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import unquote, urlsplit
+
+from knode.images.reference import Reference, parse
+from knode.node.linux import host
+from knode.node.linux.userns import Ids
+from kubeling.build import credentials, images
+from kubeling.build.cache import Cache, key_of
+from kubeling.build.errors import BuildError
+from kubeling.build.forks import isolated
+from kubeling.build.images import Image, Layer
+from kubeling.build.layers import Trees
+from kubeling.build.platforms import Platform
+from kubeling.build.progress import Progress
+from kubeling.build.sources import Digests, Pick, Source
+from kubeling.build.steps import Context, Download, Files, Inline, Stage
+
+if TYPE_CHECKING:
+    from kubeling.build.remote import Remote
+
+
+class Input(NamedTuple):
+    digest: str
+    """A hash of the files' names, modes, owners and contents."""
+    picks: Callable[[], list[Pick]]
+    """Returns the files. Call it in `isolated`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Registries:
+    mirrors: Mapping[str, str] = field(default_factory=dict)
+    """The URLs for each registry, separated by blanks."""
+    insecure: Sequence[str] = ()
+    always_pull: bool = False
+
+
+class Inputs:
+    """Methods raise BuildError, ImageError and OSError."""
+
+    def __init__(self, cache: Cache, ids: Ids, registries: Registries, progress: Progress, stack: ExitStack) -> None:
+        """stack: closes the directories that are opened here."""
+        self._cache, self._ids, self._registries, self._progress, self._stack = cache, ids, registries, progress, stack
+        self._contexts: dict[Context, tuple[Source, Digests]] = {}
+
+    @cached_property
+    def remote(self) -> Remote:
+        from knode.images.registry.hosts import Hosts  # noqa: PLC0415
+        from kubeling.build.remote import Remote  # noqa: PLC0415 — its imports take longer than most rebuilds
+
+        return Remote(self._cache, Hosts.of(self._registries.mirrors, self._registries.insecure), self._progress)
+
+    def image(self, source: str | Path, platform: Platform) -> Image:
+        """The image of an archive, or one that was built with this name, or else that of the registry."""
+        if isinstance(source, Path):
+            return images.from_archive(self._cache, source, platform)
+        name = parse(source)
+        if self._registries.always_pull:
+            return self._pull(name, platform)
+        own = images.find(self._cache, name)
+        if own and platform.runs(Platform.named_in(own.document)):
+            return own
+        known = images.find(self._cache, name, platform)
+        if known is None:
+            return self._pull(name, platform)
+        return known if name.digest else self._refreshed(name, platform, known)
+
+    def _refreshed(self, name: Reference, platform: Platform, known: Image) -> Image:
+        """The image that a tag names now. The one in the cache stands in only if no registry tells."""
+        try:
+            digest = asyncio.run(self.remote.current_digest(name))
+        except BuildError as e:
+            self._progress.warn(f'{name} is taken from the cache, and may be out of date: {e}')
+            return known
+        return known if digest == known.pulled_as else self._pull(name, platform)
+
+    def _pull(self, name: Reference, platform: Platform) -> Image:
+        with self._progress.step(f'pulling {name}'):
+            image = asyncio.run(self.remote.pull(name, platform))
+        images.keep(self._cache, image, name, platform)
+        return image
+
+    def of(self, source: Files | Inline | Download, layers_of: Callable[[Stage], Sequence[Layer]]) -> Input:
+        if isinstance(source, Inline):
+            data = os.fsencode(source.text)
+            return self._file(source.name, key_of(source.text), lambda path: _write(path, data), unpack=False)
+        if isinstance(source, Download):
+            return self._download(source)
+        if isinstance(source.origin, Context):
+            return self._of_context(source, source.origin)
+        return self._of_stage(source, layers_of(source.origin))
+
+    def _of_context(self, files: Files, context: Context) -> Input:
+        key = key_of('context', str(context.directory))
+        if context not in self._contexts:
+            self._stack.callback(os.close, root := os.open(context.directory, os.O_PATH | os.O_DIRECTORY))
+            self._contexts[context] = Source(root, context.ignored), Digests(self._cache.recall(key))
+        source, digests = self._contexts[context]
+        digests.now_ns = int(self._cache.env.clock.wall().timestamp() * 1e9)
+        digest = digests.of_picks(picks := source.pick(files))
+        if digests.changed:
+            self._cache.record(key, digests.saved())
+        for warning in credentials.warnings(digests.recognised):
+            self._progress.warn(warning)
+        return Input(digest, lambda: picks)
+
+    def _of_stage(self, files: Files, layers: Sequence[Layer]) -> Input:
+        def picks() -> list[Pick]:
+            return Trees(self._cache, self._ids).source(layers).pick(files)
+
+        wanted = files.pattern, files.exclude, files.parents, files.wildcards
+        key = key_of('stage', self._ids, [layer.diff_id for layer in layers], wanted)
+        if not (digest := self._cache.recall(key).get('digest')):
+            self._cache.record(key, {'digest': (digest := isolated(self._ids, lambda: Digests().of_picks(picks())))})
+        return Input(digest, picks)
+
+    def _download(self, source: Download) -> Input:
+        known = self._cache.recall(key := key_of('url', source.url))
+        if known and not self._cache.has_blob(known['digest'], known['size']):
+            known = {}
+        if not source.checksum or known.get('digest') != source.checksum:
+            self._cache.record(key, known := asyncio.run(self.remote.download(source.url, known)))
+        if source.checksum not in {'', known['digest']}:
+            raise BuildError(f'the download has the checksum {known["digest"]}, not {source.checksum}')
+
+        def write(path: Path) -> None:
+            self._cache.verify([known['digest']])
+            shutil.copyfile(self._cache.blob(known['digest']), path)
+            os.chmod(path, 0o600)
+            os.utime(path, (known['mtime'],) * 2)
+
+        name = unquote(urlsplit(source.url).path).replace('\0', '')
+        return self._file(name, key_of(known['digest'], known['mtime']), write, unpack=source.unpack)
+
+    def _file(self, path: str, digest: str, write: Callable[[Path], None], *, unpack: bool) -> Input:
+        """A single file, which is written only if its step runs."""
+        name = posixpath.basename(posixpath.normpath(f'/{path}')) or '__unnamed__'
+
+        def picks() -> list[Pick]:
+            write((directory := self._cache.draft()) / 'file')
+            [pick] = Source(os.open(directory, os.O_PATH)).pick(Files(Context(directory), 'file', unpack=unpack))
+            return [pick._replace(name=name)]
+
+        return Input(key_of(name, digest, unpack), picks)
+
+
+def _write(path: Path, data: bytes) -> None:
+    host.replace_file(str(path), data, mode=0o644, sync=False)

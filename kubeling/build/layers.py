@@ -1,0 +1,303 @@
+"""Layers as directories: unpacks those that a step runs on, and packs what it has changed. Use it in `isolated`.
+
+A step works in an overlay, so its changes are the overlay's upper directory.
+Source: the OCI layer format; the kernel's filesystems/overlayfs.rst.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import stat
+import tarfile
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import IO, Any, NamedTuple
+
+from knode.images.layers import limits, overlay
+from knode.images.layers.apply import Applier
+from knode.images.layers.errors import LayerError
+from knode.images.layers.overlay import FILES
+from knode.images.layers.stream import CHUNK_BYTES, LayerStream
+from knode.images.layers.tar import BLOCK, TarReader
+from knode.images.layers.tree import remove
+from knode.images.registry.manifests import chain_ids
+from knode.node.linux.userns import Ids
+from knode.runtime.shim import mounts
+from kubeling.build import images
+from kubeling.build.cache import FACTS, MB, Cache, key_of
+from kubeling.build.errors import BuildError
+from kubeling.build.forks import forked
+from kubeling.build.images import Layer
+from kubeling.build.owners import Owner, Owners, attributes
+from kubeling.build.sources import Pick, Source
+
+NAME_CHARS = 24
+"""Length of a tree's name. 127 of them must fit into the options of one mount."""
+END = bytes(2 * BLOCK)
+HOLES_BYTES_MAX = 100 * MB
+"""A sparse file with more bytes in its holes gets a warning."""
+_XATTR = 'SCHILY.xattr.'
+_KINDS = {
+    stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE,
+    stat.S_IFIFO: tarfile.FIFOTYPE, stat.S_IFCHR: tarfile.CHRTYPE, stat.S_IFBLK: tarfile.BLKTYPE,
+}  # fmt: skip
+
+
+class Stack(NamedTuple):
+    """Unpacked layers."""
+
+    trees: list[Path]
+    """Topmost first."""
+    owners: Owners
+
+    @property
+    def directories(self) -> list[str]:
+        return [str(tree / FILES) for tree in self.trees]
+
+    def enter(self, draft: Path) -> None:
+        """Make the layers the caller's root directory, with the draft on top."""
+        os.chdir(self.trees[0].parent if self.trees else '/')
+        overlay.enter(str(draft), [tree.name for tree in self.trees])
+
+
+class Trees:
+    """Methods raise BuildError and OSError."""
+
+    def __init__(self, cache: Cache, ids: Ids) -> None:
+        self._cache, self._real = cache, ids is not Ids.SINGLE
+        self.directory = cache.root / f'trees-{ids}'
+
+    def stack(self, layers: Sequence[Layer]) -> Stack:
+        """The layers' directories. Those that are missing are unpacked."""
+        stack = Stack([], Owners(self._real, {}))
+        for layer, tree in zip(layers, self._paths(layers), strict=True):
+            facts = self._facts(tree)
+            if not facts:
+                self._cache.verify([layer.digest])
+                draft = self._cache.draft()
+                facts = forked(partial(self._unpack, layer, stack, draft))
+                if tree.exists() and not self._facts(tree):  # damaged
+                    tree.rename(self._cache.draft() / 'damaged')
+                self._add(draft, tree, facts)
+            stack = Stack([tree, *stack.trees], Owners(self._real, facts['links']))
+        return stack
+
+    def _facts(self, tree: Path) -> dict[str, Any]:
+        """What is recorded of a tree; empty if it is missing, or if any of its files has changed since it was made.
+
+        A build looks at the files of each tree once. It notes that among its drafts, since each step is a new process.
+        """
+        facts = self._cache.read(tree / FACTS) if self._cache.use(tree) else {}
+        if 'fingerprint' not in facts:
+            return {}
+        checked = self._checked(facts['fingerprint'])
+        if not checked.exists():
+            if _fingerprint(tree / FILES) != facts['fingerprint']:
+                return {}
+            self._cache.write(checked, {})
+        return facts
+
+    def _checked(self, fingerprint: str) -> Path:
+        return self._cache.drafts / f'checked-{fingerprint}'
+
+    def source(self, layers: Sequence[Layer]) -> Source:
+        """The files of a stage, for reading."""
+        stack, empty = self.stack(layers), str(self._cache.draft())
+        mount = {'source': empty, 'sub_path': '', 'layers': stack.directories}
+        return Source(next(mounts.separate([mount])) if layers else os.open(empty, os.O_PATH), owners=stack.owners)
+
+    def commit(
+        self, draft: Path, below: Sequence[Layer], links: dict[str, Owner], warnings: list[str], *, keep: bool
+    ) -> Layer | None:
+        """Make a layer of a step's changes; None if it has made none.
+
+        warnings:  gets those about the layer's files.
+        keep:      the draft becomes the layer's tree, which takes a sync of the whole file system.
+        """
+        if not os.listdir(draft / FILES):
+            return None
+        digest, size = images.store(self._cache, _pack(str(draft / FILES), Owners(self._real, links), warnings))
+        layer = Layer(digest, size, digest)
+        if keep:
+            self._add(draft, self._paths([*below, layer])[-1], {'bytes': disk_bytes(draft / FILES), 'links': links})
+        return layer
+
+    def _paths(self, layers: Sequence[Layer]) -> list[Path]:
+        chain = chain_ids([layer.diff_id for layer in layers])
+        return [self.directory / name.removeprefix('sha256:')[:NAME_CHARS] for name in chain]
+
+    def _unpack(self, layer: Layer, below: Stack, draft: Path) -> dict[str, object]:
+        def chown(path: bytes, uid: int, gid: int) -> bool:
+            below.owners.set(os.fsdecode(path), (uid, gid))
+            return True
+
+        blob, entries_max = self._cache.blob(layer.digest), limits.entries_max(layer.size)
+        blobs, applier = os.open(blob.parent, os.O_PATH), Applier(True, entries_max, *(() if self._real else (chown,)))
+        with blob.open('rb') as packed:
+            stream = LayerStream(packed, limits.bytes_max(layer.size))
+            below.enter(draft)
+            try:
+                applied = applier.apply(reader := TarReader(stream))
+                reader.drain()
+                if stream.diff_id != layer.diff_id:
+                    raise LayerError(f'its digest is {stream.diff_id}')
+            except LayerError as e:
+                os.unlink(blob.name, dir_fd=blobs)  # the next build pulls or makes it again
+                raise BuildError(f'the layer {layer.diff_id} cannot be unpacked, and was removed: {e}') from e
+        return {'bytes': applied.bytes, 'links': below.owners.links}
+
+    def _add(self, draft: Path, tree: Path, facts: dict[str, object]) -> None:
+        for name in set(os.listdir(draft)) - {FILES}:
+            remove(str(draft / name))
+        fingerprint = _fingerprint(draft / FILES)
+        self._cache.write(draft / FACTS, facts | {'fingerprint': fingerprint})
+        self._cache.write(self._checked(fingerprint), {})
+        publish(draft, tree)
+
+
+def publish(draft: Path, entry: Path) -> None:
+    """Sync a directory and move it into the cache, unless another build was quicker."""
+    overlay.sync(fd := os.open(draft, os.O_RDONLY))
+    os.close(fd)
+    try:
+        draft.rename(entry)
+    except OSError as e:
+        if e.errno != errno.ENOTEMPTY:
+            raise
+
+
+def walk(top: str) -> Iterator[tuple[str, os.stat_result]]:
+    """All that is in a directory, by relative path and in order. What vanishes meanwhile is left out."""
+    waiting = ['']
+    while waiting:
+        name = waiting.pop()
+        try:
+            found = os.lstat(f'{top}/{name}')
+            inside = sorted(os.listdir(f'{top}/{name}'), reverse=True) if stat.S_ISDIR(found.st_mode) else ()
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        waiting += (os.path.join(name, base) for base in inside)
+        if name:
+            yield name, found
+
+
+def disk_bytes(top: Path) -> int:
+    return sum(
+        found.st_blocks * 512 // (1 if stat.S_ISDIR(found.st_mode) else found.st_nlink or 1)
+        for _, found in walk(str(top))
+    )
+
+
+def _fingerprint(top: Path) -> str:
+    """A digest that changes when anything in a directory is written, added or removed. No file is read for it."""
+    summed = hashlib.sha256()
+    for name, found in walk(str(top)):
+        summed.update(b'%b\0%d %d\0' % (os.fsencode(name), found.st_size, found.st_ctime_ns))
+    return summed.hexdigest()
+
+
+def sparse_warning(name: str, found: os.stat_result) -> list[str]:
+    """A warning if a file has large holes, which a layer fills with zeros."""
+    used = found.st_blocks * 512
+    if found.st_size - used <= HOLES_BYTES_MAX or used > found.st_size // 10:
+        return []
+    advice = ' `useradd --no-log-init` avoids it.' if name.endswith(('/lastlog', '/faillog')) else ''
+    return [f'{name} is a sparse file, but takes its full {found.st_size // MB} MB in the image.{advice}']
+
+
+def _pack(top: str, owners: Owners, warnings: list[str]) -> Iterator[bytes]:
+    """An overlay's upper directory as the tar archive of a layer."""
+    first_names: dict[tuple[int, int], str] = {}
+    for name, found in walk(top):
+        path = f'{top}/{name}'
+        if stat.S_ISCHR(found.st_mode) and not found.st_rdev:
+            yield _header(tarfile.TarInfo(os.path.join(os.path.dirname(name), f'.wh.{os.path.basename(name)}')))
+            continue
+        if stat.S_ISSOCK(found.st_mode):
+            os.unlink(path)  # the directory stays in the cache, and must equal the archive
+            continue
+        entry = _entry(name, found, owners.of(path, f'/{name}', found), attributes(path), first_names)
+        if entry.issym():
+            entry.linkname = os.readlink(path)
+        yield _header(entry)
+        if entry.size:
+            warnings += sparse_warning(f'/{name}', found)
+            with Path(path).open('rb', buffering=0) as file:
+                yield from _content(file, entry.size)
+        elif entry.isdir() and 'user.overlay.opaque' in os.listxattr(path):
+            yield _header(tarfile.TarInfo(f'{name}/.wh..wh..opq'))
+    yield END
+
+
+def flatten(pick: Pick) -> Iterator[bytes]:
+    """The content of a picked directory as a tar archive."""
+    first_names: dict[tuple[int, int], str] = {}
+    for item in pick.items[1:]:
+        entry = _entry(item.name, item.stat, item.owner, item.attributes, first_names)
+        if entry.issym():
+            entry.linkname = item.link
+        yield _header(entry)
+        if entry.size:
+            with pick.source.open(item) as file:
+                yield from _content(file, entry.size)
+    yield END
+
+
+def clamped(cache: Cache, layer: Layer, epoch: int) -> Layer:
+    """A layer that a build has made, with `epoch` in place of all later times. It needs no `isolated`."""
+
+    def chunks() -> Iterator[bytes]:
+        with tarfile.open(cache.blob(layer.digest), 'r:', encoding='utf-8') as archive:
+            for entry in archive:
+                entry.mtime = min(int(entry.mtime), epoch)
+                entry.pax_headers = {key: value for key, value in entry.pax_headers.items() if key.startswith(_XATTR)}
+                yield _header(entry)
+                if entry.size and (file := archive.extractfile(entry)):
+                    yield from _content(file, entry.size)
+        yield END
+
+    key = key_of('clamped', layer.diff_id, epoch)
+    blob = cache.recall(key).get('blob')
+    if not blob or not cache.has_blob(*blob):
+        cache.verify([layer.digest])
+        blob = images.store(cache, chunks())
+        cache.record(key, {'blob': blob})
+    return Layer(blob[0], blob[1], blob[0])
+
+
+def _entry(
+    name: str,
+    found: os.stat_result,
+    owner: Owner,
+    extended: Mapping[str, bytes],
+    first_names: dict[tuple[int, int], str],
+) -> tarfile.TarInfo:
+    """The entry of a file, without the target of a symbolic link. first_names: those of the hard links so far."""
+    entry = tarfile.TarInfo(name)
+    entry.type = _KINDS[stat.S_IFMT(found.st_mode)]
+    entry.mode = stat.S_IMODE(found.st_mode)
+    entry.uid, entry.gid = owner
+    entry.mtime = int(found.st_mtime)
+    entry.devmajor = os.major(found.st_rdev)
+    entry.devminor = os.minor(found.st_rdev)
+    entry.pax_headers = {_XATTR + key: value.decode(errors='surrogateescape') for key, value in extended.items()}
+    if entry.isreg():
+        first = first_names.setdefault((found.st_dev, found.st_ino), name) if found.st_nlink > 1 else name
+        if first == name:
+            entry.size = found.st_size
+        else:
+            entry.type = tarfile.LNKTYPE
+            entry.linkname = first
+    return entry
+
+
+def _content(file: IO[bytes], size: int) -> Iterator[bytes]:
+    yield from iter(partial(file.read, CHUNK_BYTES), b'')
+    yield bytes(-size % BLOCK)
+
+
+def _header(entry: tarfile.TarInfo) -> bytes:
+    return entry.tobuf(tarfile.PAX_FORMAT, 'utf-8')

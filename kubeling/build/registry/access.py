@@ -1,0 +1,100 @@
+"""Who may use the registry without a login: programs of the cluster's owner and of root, but no web page.
+
+The kernel names the user of the client's socket. Root is admitted because it can read the files anyway, and because
+Docker's daemon pushes as root. Source: sock_diag(7); Fetch Metadata Request Headers (W3C).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import socket
+import struct
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from typing import Any, cast
+
+import structlog
+
+from knode.network.netns.listening import LISTEN, SOCK_DIAG_BY_FAMILY
+from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink
+from kubeling.build.registry.errors import Refusal
+
+log = structlog.get_logger('kctl.registry')
+
+LOCALHOST = ('127.0.0.1', '::1')
+STRANGER_S = 1.0
+"""How long another user's connection may stay open to get its refusal."""
+_HOST = re.compile(r'(localhost|127\.0\.0\.1|\[::1\])(:\d+)?', re.IGNORECASE)
+_QUERY = struct.Struct('=BBxxI2s2s16s16s4xq')
+_ANSWER = struct.Struct('=xB62xII')
+_ALL_STATES, _NO_COOKIE = 0xFFFFFFFF, -1
+Endpoint = tuple[Any, ...]
+"""A socket address: host and port, and more for IPv6."""
+
+
+def socket_of(local: Endpoint, remote: Endpoint) -> tuple[int, int] | None:
+    """The state and the user of the TCP socket with these ends, or else of a listener at `local`. Raises OSError.
+
+    None if no process has it open: the kernel then may report root as its user.
+    """
+    family = socket.AF_INET6 if ':' in local[0] else socket.AF_INET
+    ports = (port.to_bytes(2) for _, port, *_ in (local, remote))
+    hosts = (socket.inet_pton(family, host) for host, *_ in (local, remote))
+    query = _QUERY.pack(family, socket.IPPROTO_TCP, _ALL_STATES, *ports, *hosts, _NO_COOKIE)
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_SOCK_DIAG)
+    with closing(sock):
+        netlink = Netlink(sock)
+        netlink.send(Message(SOCK_DIAG_BY_FAMILY, query))
+        for kind, body in netlink.received():
+            if kind == SOCK_DIAG_BY_FAMILY:
+                state, user, inode = _ANSWER.unpack_from(body)
+                return (state, user) if inode else None
+    return None
+
+
+def client_user(client: Endpoint | None, server: Endpoint) -> int | None:
+    """The user at the other end of a connection; None if it is unknown, or if an agent relays for someone else."""
+    try:
+        found = socket_of(client, server) if client and client[0] in LOCALHOST else None
+    except OSError as e:
+        log.warning('the user of a connection is unknown', err=str(e))
+        return None
+    return found[1] if found and found[0] != LISTEN else None
+
+
+class Guard(asyncio.Protocol):
+    """Hands a connection of the owner or of root to the HTTP server. Another one never reaches the parser."""
+
+    def __init__(self, admit: Callable[[], asyncio.Protocol]) -> None:
+        self._admit = admit
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast('asyncio.Transport', transport)
+        if client_user(transport.get_extra_info('peername'), transport.get_extra_info('sockname')) in {0, os.geteuid()}:
+            transport.set_protocol(protocol := self._admit())
+            protocol.connection_made(transport)
+        else:
+            self._timer = asyncio.get_running_loop().call_later(STRANGER_S, self._refuse)
+
+    def data_received(self, data: bytes) -> None:
+        self._refuse()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._timer.cancel()
+
+    def _refuse(self) -> None:
+        body = Refusal(403, 'DENIED', 'this registry serves only the user who started its cluster').body
+        head = b'HTTP/1.1 403 Forbidden\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: %d'
+        if not self._transport.is_closing():
+            self._transport.write(head % len(body) + b'\r\n\r\n' + body)
+            self._transport.close()
+
+
+def refuse_pages(headers: Mapping[str, str]) -> None:
+    """Raise Refusal for a request that a page has made in the owner's browser, also through a name of its own."""
+    if 'Origin' in headers or headers.get('Sec-Fetch-Site', 'none') != 'none':
+        raise Refusal(403, 'DENIED', 'this registry does not serve web pages')
+    if not _HOST.fullmatch(headers.get('Host', '')):
+        raise Refusal(403, 'DENIED', 'this registry answers only to the names localhost, 127.0.0.1 and [::1]')

@@ -1,0 +1,92 @@
+"""The registry's process: its settings, its listeners, and its periodic clean-up."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from functools import partial
+from pathlib import Path
+
+import structlog
+from aiohttp import web
+from pydantic import Field
+from pydantic_settings import SettingsConfigDict
+
+from kcore.config import Config
+from kcore.contracts.registry import FOLDER
+from kcore.env import Env
+from kcore.process import Ready
+from kcore.tasks import BadSetting
+from kubeling.build.registry.access import LOCALHOST, Guard, socket_of
+from kubeling.build.registry.api import Api
+from kubeling.build.registry.storage import Storage
+from kubeling.build.registry.sweep import sweep
+from kubeling.build.registry.uploads import Uploads
+
+log = structlog.get_logger('kctl.registry')
+
+SWEEP_S = 600.0
+SHUTDOWN_S = 1.0
+
+
+class RegistryConfig(Config):
+    """Serve a registry on localhost, from which the nodes of this machine take images."""
+
+    model_config = SettingsConfigDict(env_prefix='KREGISTRY_', frozen=True, extra='forbid')
+
+    port: int = Field(ge=1, le=65535, description='Port on 127.0.0.1 and ::1.')
+    image_dir: Path = Field(description="The nodes' --image-dir.")
+
+
+async def run(config: RegistryConfig, env: Env, ready: Ready) -> None:
+    storage = Storage(env, config.image_dir / FOLDER)
+    uploads = Uploads(env, storage.files.root / 'uploads')
+    async with serving(env, Api(storage, uploads), config.port):
+        log.info('serving', port=config.port)
+        ready()
+        while True:
+            try:
+                uploads.expire()
+                if removed := await sweep(storage):
+                    log.info('unused blobs removed', count=removed)
+            except OSError as e:
+                log.warning('unused blobs not removed', err=str(e))
+            await asyncio.sleep(SWEEP_S)
+
+
+@asynccontextmanager
+async def serving(env: Env, api: Api, port: int) -> AsyncIterator[None]:
+    """Listen at both addresses of `localhost`: another user who took one of them would get the owner's pushes.
+
+    Raises BadSetting.
+    """
+    app = web.Application()
+    app.router.add_route('*', r'/{path:[\s\S]*}', api.handle)
+    runner = web.AppRunner(app, access_log=None, auto_decompress=False, shutdown_timeout=SHUTDOWN_S)
+    await runner.setup()
+    assert runner.server is not None
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(runner.cleanup)
+        for host in LOCALHOST if _has_ipv6() else LOCALHOST[:1]:
+            try:
+                stack.enter_context(closing(await env.net.listen(partial(Guard, runner.server), host, port)))
+            except OSError as e:
+                raise BadSetting(f'--port: {e.strerror}') from e
+        if not _knows_users(port):
+            raise BadSetting('--port: the kernel does not name the users of connections; it lacks CONFIG_INET_DIAG')
+        yield
+
+
+def _has_ipv6() -> bool:
+    with suppress(OSError), socket.socket(socket.AF_INET6) as probe:
+        probe.bind((LOCALHOST[1], 0))
+        return True
+    return False
+
+
+def _knows_users(port: int) -> bool:
+    with suppress(OSError):
+        return socket_of((LOCALHOST[0], port), (LOCALHOST[0], 0)) is not None
+    return False

@@ -1,0 +1,103 @@
+"""Blobs that are being pushed. Their state is in memory, so a restart of the registry ends them."""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from kcore.env import Env
+from kubeling.build.registry.errors import Refusal
+
+UPLOADS_MAX = 256
+"""The most unfinished uploads. A further one ends the one that has waited longest, or gets 429 if none waits."""
+IDLE_S = 900.0
+FREE_BYTES_MIN = 256 << 20
+"""Room that a push leaves on the disk, which the cluster's store shares. Nodes evict pods at half of it."""
+
+
+def require_room(directory: Path, size: int) -> None:
+    """Raises OSError, as a full disk does."""
+    if shutil.disk_usage(directory).free - size < FREE_BYTES_MIN:
+        raise OSError(errno.ENOSPC, f'{os.strerror(errno.ENOSPC)}: a push must leave {FREE_BYTES_MIN >> 20} MiB free')
+
+
+class Upload:
+    def __init__(self, env: Env, name: str, path: Path) -> None:
+        """name: the repository."""
+        self._env, self.name, self.path = env, name, path
+        self._hash, self.size = hashlib.sha256(), 0
+        self.is_busy, self.used_s = False, env.clock.monotonic()
+
+    @property
+    def digest(self) -> str:
+        return f'sha256:{self._hash.hexdigest()}'
+
+    async def add(self, chunks: AsyncIterator[bytes]) -> None:
+        """Append bytes. Those that arrive before an interruption stay, and the client can go on after them."""
+        with closing(self._env.disk.open_append(self.path)) as file:
+            async for chunk in chunks:
+                require_room(self.path.parent, len(chunk))
+                file.append(chunk)
+                self._hash.update(chunk)
+                self.size += len(chunk)
+
+    def sync(self) -> None:
+        with closing(self._env.disk.open_append(self.path)) as file:
+            file.sync()
+
+
+class Uploads:
+    def __init__(self, env: Env, directory: Path) -> None:
+        self._env, self.directory = env, directory
+        self._open: dict[str, Upload] = {}
+        env.disk.mkdir(directory)
+        for name in env.disk.listdir(directory):
+            env.disk.remove(directory / name)
+
+    def begin(self, name: str) -> Upload:
+        """A new upload. At the limit it replaces the one that has waited longest. Raises Refusal."""
+        if len(self._open) >= UPLOADS_MAX:
+            if not (waiting := self._waiting()):
+                raise Refusal(429, 'TOOMANYREQUESTS', f'{UPLOADS_MAX} uploads are under way, which is the limit')
+            self.end(min(waiting, key=lambda upload: upload.used_s))
+        upload = Upload(self._env, name, self.directory / self._env.new_uid())
+        self._open[upload.path.name] = upload
+        return upload
+
+    def find(self, name: str, session: str) -> Upload:
+        """Raises Refusal."""
+        upload = self._open.get(session)
+        if upload is None or upload.name != name:
+            raise Refusal(404, 'BLOB_UPLOAD_UNKNOWN', 'this upload has ended or expired; start the push again')
+        return upload
+
+    @contextmanager
+    def using(self, upload: Upload) -> Iterator[None]:
+        """Reserve an upload for one request. An error of the disk ends it. Raises Refusal."""
+        if upload.is_busy:
+            raise Refusal(409, 'BLOB_UPLOAD_INVALID', 'another request is writing to this upload')
+        upload.is_busy = True
+        try:
+            yield
+        except OSError:
+            self.end(upload)
+            raise
+        finally:
+            upload.is_busy, upload.used_s = False, self._env.clock.monotonic()
+
+    def end(self, upload: Upload) -> None:
+        self._open.pop(upload.path.name, None)
+        self._env.disk.remove(upload.path)
+
+    def expire(self) -> None:
+        for upload in self._waiting():
+            if self._env.clock.monotonic() - upload.used_s >= IDLE_S:
+                self.end(upload)
+
+    def _waiting(self) -> list[Upload]:
+        return [upload for upload in self._open.values() if not upload.is_busy]

@@ -1,0 +1,281 @@
+"""Selects the files that a step reads from a context or a stage, and sums them up for the cache.
+
+Links are resolved as if the source were the root directory, so none leads out of it or to an ignored file.
+Source: tonistiigi/fsutil copy/copy.go.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import posixpath
+import stat
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import IO, NamedTuple
+
+from knode.runtime.shim import kernel
+from kubeling.build import credentials
+from kubeling.build.errors import BuildError
+from kubeling.build.owners import ROOT, Owner, Owners, attributes
+from kubeling.build.patterns import Patterns, has_wildcard, matcher
+from kubeling.build.steps import Files
+
+DATA_DIRECTORY = '.kubeling'
+"""A cluster's data directory, with its keys, often lies in the project's directory. No pattern brings it back."""
+LINKS_MAX = 255
+KNOWN_MAX = 200_000
+"""The files of a context whose digests are kept. Further files are read in every build."""
+SETTLED_NS = 2_000_000_000
+"""A file that changed more recently may change again without getting another time, so its digest is not kept."""
+
+
+class Item(NamedTuple):
+    path: str
+    """Relative to the source."""
+    name: str
+    """Relative to the picked directory."""
+    stat: os.stat_result
+    owner: Owner
+    link: str
+    attributes: dict[str, bytes]
+
+
+class Pick(NamedTuple):
+    """A file, or a directory with its content."""
+
+    source: Source
+    name: str
+    items: list[Item]
+    """The picked file or directory is first, and each directory comes before its content."""
+    unpack: bool
+
+
+def signature(found: os.stat_result) -> list[int]:
+    """What changes whenever a file's content does."""
+    return [found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns]
+
+
+class Source:
+    def __init__(self, root: int, ignored: Sequence[str] = (), owners: Owners | None = None) -> None:
+        """root: a descriptor of the directory. owners: those of a stage; the files of a context belong to root."""
+        self._root, self._ignored, self._owners = root, Patterns(ignored), owners
+        self._prefix = f'/proc/self/fd/{root}/'
+
+    def open(self, item: Item) -> IO[bytes]:
+        """Open a regular file. This also works after a chroot. Raises BuildError, OSError."""
+        resolve = kernel.RESOLVE_BENEATH | kernel.RESOLVE_NO_SYMLINKS
+        if (fd := kernel.open_path(self._root, item.path, resolve, os.O_RDONLY | os.O_NONBLOCK)) < 0:
+            raise BuildError(f'{item.path} was removed during the build')
+        return os.fdopen(fd, 'rb')
+
+    def pick(self, files: Files) -> list[Pick]:
+        """The files that fit. A wildcard may find none. Raises BuildError, OSError."""
+        excluded, pattern = Patterns(files.exclude), _clean(files.pattern)
+        several = files.wildcards and has_wildcard(pattern)
+        try:
+            if files.parents:
+                return [self._with_parents(files, excluded)]
+            if several:
+                paths = (path for path in self._glob(pattern) if not excluded.matches(posixpath.basename(path)))
+                found = [(path, self.resolve(path) or self._resolve_parent(path)) for path in paths]
+            else:
+                found = [(pattern, self.resolve(pattern))]
+            picks = [
+                Pick(self, posixpath.basename(name), items, files.unpack)
+                for name, path in found
+                if path and (items := self._walk(path, excluded.matches, excluded.excepts_below))
+            ]
+        except OSError as e:
+            e.filename = str(e.filename).removeprefix(self._prefix)
+            raise
+        if not picks and not several:
+            raise self._missing(files.pattern)
+        return picks
+
+    def _missing(self, name: str) -> BuildError:
+        if self._owners:
+            return BuildError(f'{name} does not exist in the stage or image')
+        path = _clean(name)
+        if DATA_DIRECTORY in path.split('/'):
+            return BuildError(
+                f'{name} is excluded from the context, because {DATA_DIRECTORY} has the keys of a cluster'
+            )
+        if self._ignored.matches(path):
+            return BuildError(f'{name} is excluded from the context by .dockerignore')
+        if name.startswith('../') or os.path.islink(self._prefix + path):
+            return BuildError(f'{name} leads to no file inside the context')
+        return BuildError(f'{name} does not exist in the context')
+
+    def resolve(self, path: str) -> str:
+        """The path without links, `.` for the root; empty if it does not exist or is ignored."""
+        done, waiting, links = list[str](), path.split('/')[::-1], 0
+        while waiting:
+            if (name := waiting.pop()) in {'', '.', '..'}:
+                del done[len(done) - (name == '..') :]
+                continue
+            if not (found := self._look(here := '/'.join([*done, name]))):
+                return ''
+            if not stat.S_ISLNK(found.st_mode):
+                done.append(name)
+            elif (links := links + 1) > LINKS_MAX:
+                return ''
+            else:
+                target = os.readlink(self._prefix + here)
+                done = [] if target.startswith('/') else done
+                waiting += target.split('/')[::-1]
+        return '/'.join(done) or '.'
+
+    def _resolve_parent(self, path: str) -> str:
+        directory, name = posixpath.split(path)
+        return posixpath.normpath(f'{parent}/{name}') if (parent := self.resolve(directory)) else ''
+
+    def _look(self, path: str) -> os.stat_result | None:
+        """A file's status; None if it does not exist, or is ignored with all that is in it."""
+        if not self._owners and posixpath.basename(path) == DATA_DIRECTORY:
+            return None
+        ignored = self._ignored.matches(path)
+        if ignored and not self._ignored.excepts_below(path):
+            return None
+        try:
+            found = os.lstat(self._prefix + path)
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        except PermissionError:
+            if ignored:
+                return None
+            raise
+        return None if stat.S_ISSOCK(found.st_mode) or (ignored and not stat.S_ISDIR(found.st_mode)) else found
+
+    def _names_in(self, directory: str) -> list[str]:
+        """The names in a directory, in order. An ignored one that cannot be read is not searched for exceptions."""
+        try:
+            return sorted(os.listdir(self._prefix + directory))
+        except PermissionError:
+            if directory != '.' and self._ignored.matches(directory):
+                return []
+            raise
+
+    def _glob(self, pattern: str) -> list[str]:
+        paths = ['']
+        for part in pattern.split('/'):
+            fits = matcher(part.replace('**', '*'))
+            folders = [(path, real) for path in paths if (real := self.resolve(path)) and self._is_directory(real)]
+            paths = [
+                posixpath.join(path, name)
+                for path, real in folders
+                for name in self._names_in(real)
+                if fits(name) and self._look(posixpath.normpath(f'{real}/{name}'))
+            ]
+        return paths
+
+    def _is_directory(self, path: str) -> bool:
+        return stat.S_ISDIR(os.lstat(self._prefix + path).st_mode)
+
+    def _with_parents(self, files: Files, excluded: Patterns) -> Pick:
+        """The files with their paths below the root, or below a `/./` in the pattern."""
+        top, pivot, rest = files.pattern.partition('/./')
+        top, pattern = (self.resolve(_clean(top)), _clean(rest)) if pivot else ('.', _clean(top))
+        others = Patterns(['**', f'!{pattern}'] if pattern else [])
+
+        def unwanted(name: str) -> bool:
+            return others.matches(name) or excluded.matches(name)
+
+        items = self._walk(top, unwanted, lambda name: others.excepts_below(name) or not others.matches(name))
+        if not items or (len(items) == 1 and pattern and not has_wildcard(pattern)):
+            raise self._missing(files.pattern)
+        return Pick(self, '', items, unpack=False)
+
+    def _walk(self, top: str, unwanted: Callable[[str], bool], search: Callable[[str], bool]) -> list[Item]:
+        """A file, or a directory with its content.
+
+        An unwanted or ignored directory is searched if `search` says so, and listed only if something in it is.
+        """
+        if not top:
+            return []
+        items, pending, waiting = list[Item](), list[Item](), [(top, '', os.lstat(self._prefix + top))]
+        while waiting:
+            path, name, found = waiting.pop()
+            item, skipped = self._item(path, name, found), bool(name) and unwanted(name)
+            pending = [parent for parent in pending if not parent.name or name.startswith(f'{parent.name}/')]
+            pending.append(item)
+            is_directory = stat.S_ISDIR(found.st_mode)
+            if not skipped and not (is_directory and path != '.' and self._ignored.matches(path)):
+                items += pending
+                pending = []
+            if is_directory and (not skipped or search(name)):
+                for base in reversed(self._names_in(path)):
+                    below = base if path == '.' else f'{path}/{base}'
+                    waiting += (
+                        [(below, f'{name}/{base}' if name else base, inner)] if (inner := self._look(below)) else []
+                    )
+        return items
+
+    def _item(self, path: str, name: str, found: os.stat_result) -> Item:
+        full = self._prefix + path
+        owner = self._owners.of(full, f'/{path}', found) if self._owners else ROOT
+        link = os.readlink(full) if stat.S_ISLNK(found.st_mode) else ''
+        return Item(path, name, found, owner, link, attributes(full))
+
+
+def _clean(path: str) -> str:
+    """The path relative to the root, above which `..` does not lead."""
+    return posixpath.normpath(f'/{path}').lstrip('/')
+
+
+@dataclass(slots=True)
+class Digests:
+    """The digests of a source's files. Those of an earlier build are reused while a file's signature is the same."""
+
+    known: dict[str, list[object]] = field(default_factory=dict)
+    now_ns: int = 0
+    changed: bool = False
+    recognised: dict[str, str] = field(default_factory=dict)
+    """The files with keys or Secrets that the last `of_picks` has met: what each is, by its path."""
+
+    def of_picks(self, picks: Sequence[Pick]) -> str:
+        """The digest of all that a copy depends on. Times are left out. Raises BuildError, OSError."""
+        self.recognised = {}
+        summed = hashlib.sha256()
+        for fact in self._facts(picks):
+            summed.update(ascii(fact).encode())
+        return summed.hexdigest()
+
+    def saved(self) -> dict[str, list[object]]:
+        """What the next build gets as `known`: the files that were read last."""
+        self.changed = False
+        return dict(list(self.known.items())[-KNOWN_MAX:])
+
+    def _facts(self, picks: Sequence[Pick]) -> Iterator[object]:
+        for pick in picks:
+            yield pick.name, pick.unpack
+            first_names: dict[tuple[int, int], str] = {}
+            for item in pick.items:
+                content, first_name = item.link, item.name
+                if stat.S_ISREG(item.stat.st_mode):
+                    content = self._of_file(pick.source, item)
+                    if item.stat.st_nlink > 1:
+                        first_name = first_names.setdefault((item.stat.st_dev, item.stat.st_ino), item.name)
+                yield item.name, first_name, item.stat.st_mode, item.owner, item.attributes, content
+
+    def _of_file(self, source: Source, item: Item) -> str:
+        known = self.known.get(item.path)
+        if not known or known[2:] != signature(item.stat):
+            known = [*_read(source, item), *signature(item.stat)]
+            if item.stat.st_ctime_ns < self.now_ns - SETTLED_NS:
+                self.known[item.path] = known
+                self.changed = True
+        digest, kind = known[:2]
+        if kind:
+            self.recognised[item.path] = str(kind)
+        return str(digest)
+
+
+def _read(source: Source, item: Item) -> tuple[str, str]:
+    """The digest of a file, and what `credentials` takes it for."""
+    with source.open(item) as file:
+        head = file.read(credentials.HEAD_BYTES)
+        summed = hashlib.sha256(head)
+        while chunk := file.read(credentials.HEAD_BYTES):
+            summed.update(chunk)
+    return summed.hexdigest(), credentials.recognise(item.path, head)

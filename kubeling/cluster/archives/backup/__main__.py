@@ -1,0 +1,19 @@
+"""A scheduled backup, as the supervisor starts it. Its arguments are `DATA_DIR SUPERVISOR_PID LAST_ATTEMPT`."""
+
+import signal
+import sys
+from pathlib import Path
+
+from kcore import log
+from kcore.env import Env
+from kubeling.cluster.archives.backup import rounds
+from kubeling.cluster.directory.processes import die_with_parent
+from kubeling.cluster.settings.layout import Layout
+
+if __name__ == '__main__':
+    data, supervisor, attempted = sys.argv[1:]
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # also ends the operator's command
+    die_with_parent(int(supervisor))
+    log.setup('backup')
+    if layout := Layout.load(Path(data), env := Env.real()):
+        rounds.run(layout, env, attempted)

@@ -1,0 +1,188 @@
+"""The file of a backup: written without a name until it is verified, and read part by part.
+
+It is a sealed stream (`kubeling.cluster.machines.sealing`) whose first chunk is the head, in JSON.
+In format 1 all other chunks are
+a snapshot of the store. In format 2 they form parts, and begin with a mark: BEGIN and a JSON object that says what the
+part is, any number of DATA, END and a JSON object with the outcome. A part whose outcome has `error` is void.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import itertools
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import BinaryIO
+
+import orjson
+
+from kcore import __version__
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from kubeling.cluster.directory.journal import locked
+from kubeling.cluster.machines import sealing
+from kubeling.cluster.settings.backups import BOM
+from kubeling.cluster.settings.layout import ClusterError
+
+FORMAT = 2
+BEGIN, DATA, END = b'B', b'D', b'E'
+PIECE_BYTES = sealing.CHUNK_BYTES - len(DATA)
+DRAFT = '.kubeling-draft-'
+
+
+class Writer:
+    def __init__(self, stream: BinaryIO, head: Obj, passphrase: str) -> None:
+        self._stream, self._sealer = stream, sealing.Sealer(passphrase)
+        head = {'format': FORMAT, 'version': __version__} | head
+        stream.write(self._sealer.head + self._sealer.seal(orjson.dumps(head)))
+
+    def begin(self, about: Obj) -> None:
+        self._stream.write(self._sealer.seal(BEGIN + orjson.dumps(about)))
+
+    def write(self, data: bytes) -> None:
+        for at in range(0, len(data), PIECE_BYTES):
+            self._stream.write(self._sealer.seal(DATA + data[at : at + PIECE_BYTES]))
+
+    def end(self, outcome: Obj) -> None:
+        self._stream.write(self._sealer.seal(END + orjson.dumps(outcome)))
+
+    def close(self) -> None:
+        self._stream.write(self._sealer.end())
+
+
+@contextlib.contextmanager
+def writing(path: Path, head: Obj, passphrase: str, env: Env) -> Iterator[Writer]:
+    """Write a new backup file during the block. Raises ClusterError, OSError."""
+    with drafted(path, passphrase, env) as stream:
+        yield (writer := Writer(stream, head, passphrase))
+        writer.close()
+
+
+@contextlib.contextmanager
+def drafted(path: Path, passphrase: str, env: Env) -> Iterator[BinaryIO]:
+    """A new backup, which replaces no file. Raises ClusterError, OSError."""
+
+    def require_free() -> None:
+        if os.path.lexists(path):
+            raise ClusterError(f'{path} exists, and a backup replaces no file.')
+
+    def verify(stream: BinaryIO) -> None:
+        try:
+            for _ in sealing.chunks(stream, passphrase):
+                pass
+        except sealing.Unreadable as e:
+            raise ClusterError(f'{path} was not kept: read back from the disk, it {e}.') from e
+        require_free()
+
+    require_free()
+    with new_file(path, env, verify) as stream:
+        yield stream
+
+
+@contextlib.contextmanager
+def new_file(path: Path, env: Env, verify: Callable[[BinaryIO], None]) -> Iterator[BinaryIO]:
+    """A file that gets its name once `verify` has read it back from the disk. Raises OSError."""
+    _sweep(path.parent, env)
+    draft = path.with_name(DRAFT + env.new_uid())
+    try:
+        with os.fdopen(_create(draft), 'w+b') as stream:
+            yield stream
+            stream.flush()
+            os.fsync(fd := stream.fileno())
+            os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+            stream.seek(0)
+            verify(stream)
+            if not draft.exists():  # with a `dir_fd`, Python calls linkat(2), which can follow this link
+                os.link(f'/proc/self/fd/{fd}', draft, src_dir_fd=fd)
+            env.disk.rename(draft, path)
+    except OSError as e:
+        raise OSError(e.errno, e.strerror, e.filename or str(path)) from e
+    finally:
+        env.disk.remove(draft)
+
+
+def _create(draft: Path) -> int:
+    """Create the draft without a name, so that even kill -9 leaves nothing. On NFS and FAT it needs a name."""
+    try:
+        fd = os.open(draft.parent, os.O_RDWR | os.O_TMPFILE, 0o600)
+    except OSError as e:
+        if e.errno != errno.EOPNOTSUPP:
+            raise
+        fd = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+    fcntl.flock(fd, fcntl.LOCK_EX)
+    return fd
+
+
+def _sweep(directory: Path, env: Env) -> None:
+    """Remove the drafts of processes that have died."""
+    for draft in (directory / name for name in env.disk.listdir(directory) if name.startswith(DRAFT)):
+        in_use = contextlib.suppress(BlockingIOError, FileNotFoundError, PermissionError)
+        with in_use, locked(draft, os.O_RDWR, fcntl.LOCK_EX | fcntl.LOCK_NB):
+            draft.unlink()
+
+
+def identity(path: Path) -> str:
+    """The random salt of a backup. Raises OSError."""
+    with path.open('rb') as stream:
+        return stream.read(len(sealing.MAGIC) + sealing.SALT_BYTES)[len(sealing.MAGIC) :].hex()
+
+
+@dataclass
+class Part:
+    about: Obj
+    data: Iterator[bytes] = field(default_factory=lambda: iter(()))
+    outcome: Obj = field(default_factory=dict)
+    """The part's outcome, known once its data have been read."""
+
+
+@contextlib.contextmanager
+def reading(path: Path, passphrase: str) -> Iterator[tuple[Obj, Iterator[Part]]]:
+    """The head and the parts. The file is verified once the parts are exhausted. Raises ClusterError, OSError."""
+    try:
+        with path.open('rb') as stream:
+            try:
+                head = _object(next(chunks := sealing.chunks(stream, passphrase), b''))
+            except sealing.Unreadable:  # 0.2.0 took the byte order mark of a file as part of its passphrase
+                stream.seek(0)
+                head = _object(next(chunks := sealing.chunks(stream, BOM + passphrase), b''))
+            if (version := head.get('format', 1)) not in (1, FORMAT):
+                raise sealing.Unreadable(f'has the format {version} of release {head.get("version")}; use that one')
+            yield head, _parts(chunks) if version == FORMAT else iter([Part({'kind': 'store'}, chunks)])
+            for _ in chunks:
+                pass
+    except sealing.Unreadable as e:
+        raise ClusterError(f'{path} {e}.') from e
+
+
+def contents(path: Path, passphrase: str) -> tuple[Obj, dict[int, Part]]:
+    """Verify a file. Returns its head, and the parts that are not void by their positions, without their data."""
+    with reading(path, passphrase) as (head, parts):
+        found = list(parts)
+    return head, {n: part for n, part in enumerate(found) if 'error' not in part.outcome}
+
+
+def _parts(chunks: Iterator[bytes]) -> Iterator[Part]:
+    def content(part: Part) -> Iterator[bytes]:
+        for chunk in itertools.chain(chunks, [b'']):
+            if not chunk.startswith(DATA):
+                part.outcome = _object(chunk, END)
+                return
+            yield chunk[len(DATA) :]
+
+    for chunk in chunks:
+        part = Part(_object(chunk, BEGIN))
+        part.data = content(part)
+        yield part
+        for _ in part.data:
+            pass
+
+
+def _object(chunk: bytes, mark: bytes = b'') -> Obj:
+    with contextlib.suppress(ValueError):
+        if chunk.startswith(mark) and isinstance(found := orjson.loads(chunk[len(mark) :]), dict):
+            return found
+    raise sealing.Unreadable('is damaged')

@@ -1,0 +1,246 @@
+"""`kctl restore`: make a data directory the only server of the cluster in a backup, with its volumes.
+
+The whole file is unpacked beside what exists. Only then is anything replaced, and the layout is saved last.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Iterable, Iterator
+from dataclasses import dataclass, field, fields, replace
+from pathlib import Path
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from knode.images.layers.removal import remove_tree
+from knode.localvolumes import operations
+from knode.localvolumes.store import Store, converse
+from kstore.ops import backup
+from kubeling.cluster import release
+from kubeling.cluster.archives.backup.file import Part, contents, reading
+from kubeling.cluster.archives.backup.relocation import Relocation
+from kubeling.cluster.archives.backup.volumes import Volume, disowned
+from kubeling.cluster.lifecycle.cluster import check_storage
+from kubeling.cluster.machines import founding
+from kubeling.cluster.machines.keys import SharedKeys
+from kubeling.cluster.machines.members import new_id
+from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
+from kubeling.cluster.machines.roster import Roster
+from kubeling.cluster.machines.sealing import Unreadable
+from kubeling.cluster.machines.settings import Options
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import NODES_MAX, STORES_MAX, ClusterError, Layout, MachineLayout
+from kubeling.cluster.supervisor.pods import stop_pods
+
+SCHEDULE = [f.name for f in fields(Layout) if f.name.startswith('backup_')]
+"""The backup settings, which are not restored: a rehearsal must not run the original's command that copies backups."""
+SHARED = ('published', 'mounts', 'devices')
+"""The ports, paths and devices of the machine, which are not restored either: the original may still use them."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wishes:
+    name: str | None = None
+    address: str | None = None
+    nodes: int | None = None
+    volumes: bool = True
+    leave: frozenset[str] = frozenset()
+    """Volumes that are not restored: by their names, their claims or their nodes."""
+
+
+@dataclass(slots=True)
+class Restored:
+    layout: Layout
+    volumes: list[Volume] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: Env) -> Restored:
+    """Restore a backup. Nothing changes unless the whole file can be read, and all that is replaced is kept.
+
+    Raises ClusterError, StoreError, OSError.
+    """
+    here = None
+    with contextlib.suppress(ClusterError):  # it is damaged, which is one reason for a restore
+        here = Layout.load(data, env)
+    with contextlib.closing(_Unpacked(data, wishes, env)) as unpacked:
+        with reading(file, passphrase) as (head, parts):
+            saved, keys, roster = _parse(head, data)
+            layout = _layout(saved, here, wishes, env)
+            await unpacked.take(parts)
+        if here is not None:  # a new directory can get another --storage at its first start
+            check_storage(layout, env, new=False)
+        done = Restored(layout, notes=unpacked.notes)
+        relocation = unpacked.destination(saved, done)
+        await _make_members(layout, unpacked.snapshot, relocation, env)
+        agents = [c.name for c in everyone(here or layout) if c.role == 'node']
+        await env.disk.offload(stop_pods, data, agents, env)  # they outlive a killed supervisor, and would write on
+        unpacked.put_in_place(done, relocation.store)
+    done.notes += _set_aside(layout, here, env)
+    release.forget(layout, env)
+    keys.install(layout.pki, env)
+    if isinstance(layout, MachineLayout):
+        founding.begin_epoch(layout, env, roster)
+    layout.save(env)
+    if saved.backup_schedule and not layout.backup_schedule:
+        done.notes.append('The original made scheduled backups. Give this cluster its own --backup-schedule.')
+    lost = [*(f'--publish {p}' for p in saved.published), *(f'--mount {m}' for m in saved.mounts)]
+    lost += (f'--devices {entry}' for entry in saved.devices)
+    if lost and not (layout.published or layout.mounts or layout.devices):
+        done.notes.append(f'The original had {" ".join(lost)}. Give these options again if you need them.')
+    if roster is not None and (others := sorted(roster.servers.keys() - relocation.nodes)):
+        done.notes.append(f'Once it runs, `kctl machines remove NAME --force` frees the pods of {", ".join(others)}.')
+    return done
+
+
+def describe(file: Path, passphrase: str) -> list[str]:
+    """Verify a file, and say what it holds. Raises ClusterError, OSError."""
+    head, parts = contents(file, passphrase)
+    lines = [f'{file} is intact. Release {head.get("version")} wrote it.']
+    for part in parts.values():
+        if part.about.get('kind') == 'volume':
+            volume = Volume.of(part)
+            lines.append(f'It holds the volume {volume} of {", ".join(volume.nodes)}.')
+        else:
+            lines.append(str(part.about.get('text', 'It holds the API objects.')))
+    return lines
+
+
+class _Unpacked:
+    """The parts of a backup, beside the places that they will take."""
+
+    def __init__(self, data: Path, wishes: Wishes, env: Env) -> None:
+        self._wishes, self._env = wishes, env
+        self._store = Store(Layout(data).volumes)
+        self._waiting = Store(self._store.root / '.restoring')
+        self._had_store = env.disk.exists(self._store.root)
+        self._volumes: dict[str, Volume] = {}
+        self.snapshot = data / 'run' / 'restore.snapshot'
+        self.notes: list[str] = []
+        env.disk.mkdir(self.snapshot.parent)
+        self.close()  # what a killed restore has left
+
+    def close(self) -> None:
+        self._env.disk.remove(self.snapshot)
+        remove_tree(self._waiting.root)
+        if not self._had_store:
+            with contextlib.suppress(OSError):  # it has volumes now, or was not needed
+                self._store.root.rmdir()
+
+    async def take(self, parts: Iterable[Part]) -> None:
+        unknown = set(self._wishes.leave)
+        for part in parts:
+            if part.about.get('kind') == 'store':
+                self._env.disk.remove(self.snapshot)  # an attempt that the store has abandoned
+                await backup.save(_stream(part.data), self.snapshot, self._env)
+            elif part.about.get('kind') == 'volume':
+                volume = Volume.of(part)
+                unknown -= (names := {volume.name, volume.owner, *volume.nodes})
+                if self._wishes.volumes and not names & self._wishes.leave:
+                    await self._unpack(volume, part)
+            else:
+                self.notes.append(str(part.about.get('text')))
+        if unknown:
+            raise ClusterError(f'--leave: the backup has no volume of {min(unknown)!r}; --check lists what it has.')
+
+    async def _unpack(self, volume: Volume, part: Part) -> None:
+        self._env.disk.mkdir(self._waiting.root)
+        outcome = await converse(('unpack', home := self._waiting.home(volume.name), volume.size), _stream(part.data))
+        if 'error' in part.outcome:
+            remove_tree(Path(home))
+        elif 'error' in outcome:
+            raise ClusterError(
+                f'volume {volume} cannot be unpacked: {outcome["error"]}. Nothing has changed; '
+                f'--leave {volume.name} restores the rest.'
+            )
+        else:
+            self._volumes[volume.name] = volume
+            self.notes += disowned(volume, outcome)
+
+    def destination(self, saved: Layout, done: Restored) -> Relocation:
+        """Decide which volumes come here. A new store takes the id that a node of the same name had."""
+        layout = done.layout
+        nodes = [layout.node_name(n) for n in range(1, max(layout.nodes, 1) + 1)]
+        known = (volume.store for volume in self._volumes.values() if not {*nodes}.isdisjoint(volume.nodes))
+        store = self._store.id() or next(known, self._env.new_uid()[-12:])
+        for volume in self._volumes.values():
+            if layout.stores or volume.store == store:
+                done.volumes.append(volume)
+            else:
+                done.notes.append(f'Volume {volume} is not restored: the external store binds it to its machine.')
+        if others := sorted({node for v in done.volumes if v.store != store for node in v.nodes} - {*nodes}):
+            done.notes.append(
+                f'The volumes of {", ".join(others)} are on this machine now, as of the backup. If such a machine '
+                'still has its newer data, restore again with --force --leave NAME before you start the cluster.'
+            )
+        gone = {saved.node_name(n) for n in range(layout.nodes + 1, saved.nodes + 1)}
+        return Relocation({volume.name for volume in done.volumes}, store, nodes, gone)
+
+    def put_in_place(self, done: Restored, store: str) -> None:
+        if done.volumes:
+            self._store.open(store)
+        for volume in done.volumes:
+            name, aside = volume.name, self._store.aside(volume.name, self._env)
+            if operations.put_in_place(self._waiting.home(name), self._store.home(name), aside)['kept']:
+                done.notes.append(f'The earlier data of {volume} are kept in {aside}.')
+
+
+def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
+    try:
+        layout = Layout.parse(data, head['layout'].encode())
+        keys = SharedKeys({name: text.encode().decode() for name, text in head['keys'].items()})
+        roster = Roster.model_validate_json(head['roster']) if layout.has_peers else None
+    except (ValueError, TypeError, LookupError, AttributeError) as e:
+        if head.get('kind') == 'volume':
+            raise Unreadable('holds one volume and no cluster; `kctl volume restore` reads it') from e
+        raise Unreadable('does not describe a cluster') from e
+    if 'ca.crt' not in keys.files or not (0 <= layout.stores <= STORES_MAX and 0 <= layout.nodes <= NODES_MAX):
+        raise Unreadable('does not describe a cluster')
+    return layout, keys, roster
+
+
+def _layout(saved: Layout, here: Layout | None, wishes: Wishes, env: Env) -> Layout:
+    """The cluster's settings come from the backup, the machine's name and address from this machine."""
+    saved = replace(saved, **{name: getattr(here or Layout(saved.data), name) for name in (*SCHEDULE, *SHARED)})
+    if wishes.nodes and (saved.has_peers or not saved.stores):
+        raise ClusterError('--nodes is for a cluster of `kctl cluster up` with the built-in store.')
+    if not isinstance(saved, MachineLayout):
+        return replace(
+            saved, nodes=wishes.nodes or saved.nodes, members=tuple(new_id(env) for _ in range(saved.stores))
+        )
+    options = Options(name=wishes.name, address=wishes.address)
+    if isinstance(here, MachineLayout):
+        options = Options(name=wishes.name or here.machine, address=wishes.address or here.ip)
+        saved = replace(saved, taints=here.taints, disable_agent=here.disable_agent)
+    else:  # the volumes come here, so their pods must be able to
+        saved = replace(saved, taints=(), disable_agent=False)
+    return options.new_machine(replace(saved, machine=''), env, server=True)
+
+
+async def _make_members(layout: Layout, snapshot: Path, relocation: Relocation, env: Env) -> None:
+    """Create the store members from the snapshot. Each gets a new directory, because its id is new."""
+    with contextlib.ExitStack() as undo:
+        for member in map(layout.store_data, range(1, layout.stores + 1)):
+            if not env.disk.exists(member):
+                undo.callback(remove_tree, member)
+            await backup.restore(snapshot, member, layout.members, env, bump=founding.REVISION_BUMP)
+            await relocation.apply(member)
+        undo.pop_all()
+
+
+def _set_aside(layout: Layout, here: Layout | None, env: Env) -> list[str]:
+    """Set the existing keys and layout aside, and return a note that says where they are kept."""
+    kept = layout.pki.with_suffix(f'.{env.clock.wall():%Y%m%d%H%M%S%f}')
+    if env.disk.exists(layout.pki):
+        env.disk.rename(layout.pki, kept)
+    for name in ('cluster.json', ROSTER_FILE):
+        if env.disk.exists(layout.data / name):
+            env.disk.mkdir(kept)
+            env.disk.replace(kept / name, env.disk.read(layout.data / name))
+    stores = [here.store_data(n).name for n in range(1, here.stores + 1)] if here else []
+    return [f'What was replaced stays in {layout.data}: {", ".join([kept.name, *stores])}.'] * env.disk.exists(kept)
+
+
+async def _stream(chunks: Iterator[bytes]) -> AsyncIterator[bytes]:
+    for chunk in chunks:
+        yield chunk

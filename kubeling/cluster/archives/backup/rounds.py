@@ -1,0 +1,124 @@
+"""One scheduled backup: write it, copy it, and delete the old ones."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import structlog
+
+from kcore.env import Env
+from kstore.errors import StoreError
+from kubeling.cluster.archives.backup.file import drafted, identity
+from kubeling.cluster.archives.backup.save import default_name, save
+from kubeling.cluster.directory import journal
+from kubeling.cluster.directory.journal import Journal, Made
+from kubeling.cluster.settings.backups import passphrase_of
+from kubeling.cluster.settings.layout import ClusterError, Layout
+
+log = structlog.get_logger('kctl.backup')
+
+COMMAND_S = 6 * 3600.0
+"""The time limit of the backup command. One that hangs must not prevent all later backups."""
+
+
+def run(layout: Layout, env: Env, attempted: str) -> None:
+    """Make one scheduled backup.
+
+    attempted: the time of the last attempt as the supervisor saw it. If that has changed, another one was quicker.
+    """
+    with journal.run_lock(layout, fcntl.LOCK_EX):
+        with journal.changed(layout, env) as entries:
+            if entries.attempted != attempted:
+                return
+            entries.attempted, entries.running = env.clock.wall().isoformat(), True
+        errors: list[str] = []
+        with _noting(errors):
+            _back_up(layout, env, errors)
+        for error in errors:
+            log.error('backup failed', err=error)
+        with journal.changed(layout, env) as entries:
+            more = f'; {len(errors) - 1} more errors are in {layout.log("backup")}' if errors[1:] else ''
+            entries.running, entries.error = False, errors[0].rstrip('.') + more if errors else ''
+
+
+@contextlib.contextmanager
+def _noting(errors: list[str]) -> Iterator[None]:
+    try:
+        yield
+    except (ClusterError, StoreError, OSError) as e:
+        errors.append(str(e))
+
+
+def _back_up(layout: Layout, env: Env, errors: list[str]) -> None:
+    passphrase, file = passphrase_of(layout, env), Path(layout.backup_dir, default_name(layout, env))
+    saved = save(layout, file, passphrase, env)
+    log.info('backup written', file=str(file), volumes=saved.volumes, notes=saved.notes)
+    errors += saved.missing
+    with _noting(errors):
+        _rotate(layout, file, env, complete=not saved.missing)
+    if layout.backup_copy_dir:
+        with _noting(errors):
+            copy = Path(layout.backup_copy_dir, file.name)
+            with file.open('rb') as source, drafted(copy, passphrase, env) as target:
+                shutil.copyfileobj(source, target)
+            _rotate(layout, copy, env, complete=not saved.missing)
+    if layout.backup_command and saved.missing:  # the command may overwrite or rotate its copies of complete backups
+        errors[0] = f'it is incomplete, so --backup-command was not run. {errors[0]}'
+    elif layout.backup_command:
+        _run_command(layout.backup_command, file)
+
+
+def _rotate(layout: Layout, file: Path, env: Env, *, complete: bool) -> None:
+    """Record a verified backup, and delete those of its directory that it makes superfluous."""
+    with journal.changed(layout, env) as entries:
+        entries.made.append(Made(path=str(file), id=identity(file), complete=complete))
+        if complete and file.parent == Path(layout.backup_dir):
+            entries.succeed(file, env)
+    beside = [made for made in Journal.load(layout, env).made if Path(made['path']).parent == file.parent]
+    present = [made for made in beside if _is_present(made)]
+    for made in (old := superfluous(present, layout.backup_keep)):
+        env.disk.remove(Path(made['path']))
+        log.info('old backup deleted', file=made['path'])
+    forgotten = {(made['path'], made['id']) for made in (*old, *(m for m in beside if m not in present))}
+    with journal.changed(layout, env) as entries:
+        entries.made = [made for made in entries.made if (made['path'], made['id']) not in forgotten]
+
+
+def _is_present(made: Made) -> bool:
+    try:
+        return identity(Path(made['path'])) == made['id']
+    except FileNotFoundError:
+        return False
+
+
+def superfluous(backups: Sequence[Made], keep: int) -> list[Made]:
+    """The backups to delete: those with `keep` later ones that are at least as complete.
+
+    So a down machine's volumes stay.
+    """
+    found, later, later_complete = [], 0, 0
+    for made in reversed(backups):
+        if (later_complete if made['complete'] else later) >= keep:
+            found.append(made)
+        later, later_complete = later + 1, later_complete + made['complete']
+    return found
+
+
+def _run_command(command: str, file: Path) -> None:
+    """Run the user's command for a new backup, with its output in the log. Raises ClusterError, OSError."""
+    with subprocess.Popen(['/bin/sh', '-c', command, 'sh', file], start_new_session=True) as child:  # noqa: S603
+        try:
+            if code := child.wait(COMMAND_S):
+                raise ClusterError(f'{file} was written, but --backup-command ended with status {code}.')
+        except subprocess.TimeoutExpired:
+            raise ClusterError(f'{file} was written, but --backup-command took over {COMMAND_S:g} s.') from None
+        finally:
+            if child.returncode is None:
+                os.killpg(child.pid, signal.SIGKILL)

@@ -1,0 +1,100 @@
+"""`kctl backup`: the keys, the store and the volumes of a cluster, in one file."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.http import Http
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kstore.errors import StoreError
+from kubeling.cluster.archives.backup.file import Writer, writing
+from kubeling.cluster.archives.backup.volumes import Fleet, torn
+from kubeling.cluster.machines.keys import SharedKeys
+from kubeling.cluster.machines.members import store_client
+from kubeling.cluster.machines.plan import plan_of
+from kubeling.cluster.machines.roster import Roster
+from kubeling.cluster.plan import SECRET_KEYS, TOKEN_KEY
+from kubeling.cluster.settings.layout import ClusterError, Layout
+
+NOTE_CHARS_MAX = 2000
+STORE_ATTEMPTS = 5
+"""Attempts to snapshot the store. A member abandons one when the connection breaks, or when its tables must grow."""
+
+
+@dataclass(slots=True)
+class Saved:
+    volumes: int = 0
+    missing: list[str] = field(default_factory=list)
+    """Sentences about what should be in the backup, and is not or is torn."""
+    notes: list[str] = field(default_factory=list)
+    """Warnings that `kctl backup` and `kctl restore` print."""
+
+
+def default_name(layout: Layout, env: Env) -> str:
+    """The default file name of a backup. It includes the machine's name, because servers may share a directory."""
+    machine = f'-{layout.node_name(1)}' if layout.has_peers else ''
+    return f'{layout.context}-{env.clock.wall():%Y%m%d-%H%M%S}{machine}.backup'
+
+
+def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool = True) -> Saved:
+    """Write a backup of the cluster to a file. Raises ClusterError, StoreError, OSError."""
+    keys = SharedKeys.read(layout.pki, env)
+    if lost := [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]:
+        raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')
+    head = {'layout': env.disk.read(layout.data / 'cluster.json').decode(), 'keys': keys.files}
+    if roster := Roster.of(layout, env):
+        head['roster'] = roster.model_dump_json()
+    with writing(file, head, passphrase, env) as writer:
+        if layout.stores:
+            asyncio.run(_save_store(layout, writer, env))
+        if SharedKeys.read(layout.pki, env) != keys:
+            raise ClusterError('the keys were rotated during the backup; repeat it.')
+        saved = _save_volumes(layout, writer, env) if volumes else Saved()
+        for sentence in (*saved.missing, *saved.notes):
+            writer.begin({'kind': 'note', 'text': sentence[:NOTE_CHARS_MAX]})
+            writer.end({})
+    return saved
+
+
+async def _save_store(layout: Layout, writer: Writer, env: Env) -> None:
+    async with store_client(layout, plan_of(layout, env).members().values(), env) as store:
+        for attempt in range(1, STORE_ATTEMPTS + 1):
+            await store.revision()
+            writer.begin({'kind': 'store'})
+            try:
+                async for chunk in store.snapshot():
+                    writer.write(chunk)
+            except StoreError as e:
+                if attempt == STORE_ATTEMPTS:
+                    raise
+                writer.end({'error': str(e)})
+            else:
+                return writer.end({})
+
+
+def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
+    """Save the volumes. This comes after the objects, so that each volume that they name exists."""
+    saved = Saved()
+    with closing(Http(load(layout.kubeconfig, env), ())) as http:
+        try:
+            fleet = Fleet(http)
+        except (Refused, Unreachable) as e:
+            return Saved(missing=[f'No volume is in the backup, because the API did not list them: {e}'])
+        outcomes = fleet.save(list(fleet.volumes.values()), writer)
+        for volume in fleet.volumes.values():
+            outcome = outcomes[volume.name]
+            if 'error' not in outcome:
+                saved.volumes += 1
+                saved.missing += torn(volume, outcome)
+            elif fleet.is_deleted(volume):
+                saved.notes.append(f'Volume {volume} was deleted during the backup.')
+            else:
+                saved.missing.append(f'Volume {volume} is not in the backup: {outcome["error"]}')
+        saved.notes += [f'The hand-made volume {one} needs a file backup of your own.' for one in fleet.hand_made]
+        saved.notes += [f'A new machine needs `kctl image load` for {name}.' for name in fleet.loaded_images()]
+    return saved

@@ -1,0 +1,245 @@
+"""Makes the objects of a saved cluster those of a new one: with its addresses, nodes, volume store and authority."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+
+import orjson
+
+from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, STORE, store_of, store_of_node
+from kcore.contracts.simulation import is_simulated, node_number
+from kcore.env import Env
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    is_pod_finished,
+    is_pod_ready,
+    key_of,
+    name_of,
+    spec_of,
+    status_of,
+)
+from kcore.meta.times import format_time
+from kstore.mvcc.operations import VALUE_BYTES_MAX
+from kubeling.cluster.archives.backup.relocation import Relocation
+from kubeling.cluster.archives.saved import consent, objects
+from kubeling.cluster.archives.saved.credentials import Earlier
+from kubeling.cluster.archives.saved.file import SavedFile, refusing
+from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.archives.saved.parts import Damaged
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.settings.layout import ClusterError
+
+RESERVED = 10
+"""The first addresses of the Services' range. They include those of the API and of the name servers."""
+_VOLUMES = f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}'
+_KEPT_STATUS = ('qosClass', 'resourceClaimStatuses', 'extendedResourceClaimStatus')
+_MALFORMED = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError)
+"""What code that was written for valid objects raises for others."""
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """The new cluster."""
+
+    ranges: Ranges
+    nodes: list[str]
+    simulated_nodes: int
+    store: str
+    """The id of its volume store."""
+    volumes: Path
+    """The directory of that store."""
+    authority: Authority
+
+
+class Copy:
+    """The objects of a file, as the new cluster stores them. Raises ClusterError, OSError."""
+
+    def __init__(self, file: SavedFile, place: Place, inspector: consent.Inspector | None, env: Env) -> None:
+        """inspector: None if the user trusts the file."""
+        self._file, self._place, self._env = file, place, env
+        self.values: dict[str, bytes] = {}
+        self.ready: set[str] = set()
+        """The keys of the pods that were Ready, and start again."""
+        self._keys: dict[str, list[str]] = {}
+        self._gone: set[str] = set()
+        self._uid = env.new_uid()
+        """The new uid of kube-system, by which tools tell clusters apart."""
+        self._earlier = Earlier(file.index.authority)
+        self._addresses = _Addresses(file.index.ranges, place.ranges)
+        if file.index.objects.room > objects.ROOM_MAX:
+            raise ClusterError(
+                f'the objects of {file.path} take more than the {objects.ROOM_MAX >> 30} GiB of a store.'
+            )
+        with refusing(file.path):
+            consent.require(file, [*self._read(inspector)])
+            with _checking('an object'):
+                self._follow_nodes()
+                self._follow_services()
+
+    def _read(self, inspector: consent.Inspector | None) -> Iterator[str]:
+        """Read all objects, and yield the reasons to ask the user."""
+        with self._file.reading(part := self._file.index.objects) as source:
+            for key, obj in objects.read(source, part.room):
+                with _checking(key):
+                    if objects.scrub(key, obj):
+                        self._adapt(plural := objects.plural_of(key), obj)
+                        self._keys.setdefault(plural, []).append(key)
+                        self._put(key, obj)
+                        yield from inspector.reasons(plural, obj) if inspector else ()
+
+    def _put(self, key: str, obj: Obj | None) -> None:
+        if obj is None:
+            self.values.pop(key, None)
+        elif len(value := objects.encode(obj)) > VALUE_BYTES_MAX - objects.OVERHEAD_BYTES * ('/secrets/' in key):
+            raise Damaged(f'{key} is larger than the store allows')
+        else:
+            self.values[key] = value
+
+    def _listed(self, plural: str) -> Iterator[tuple[bytes, Obj]]:
+        keys = dict.fromkeys(self._keys.get(plural, ()))
+        return ((key.encode(), orjson.loads(self.values[key])) for key in keys if key in self.values)
+
+    def _adapt(self, plural: str, obj: Obj) -> None:
+        self._earlier.renew(plural, obj, self._place.authority)
+        for owner in obj['metadata'].get('ownerReferences') or ():
+            if (owner['apiVersion'], owner['kind'], owner['name']) == ('v1', 'Namespace', 'kube-system'):
+                owner['uid'] = self._uid
+        if plural == 'pods':
+            spec_of(obj).pop('ephemeralContainers', None)
+        elif plural == 'nodes':
+            self._node(obj)
+        elif plural == 'namespaces' and name_of(obj) == 'kube-system':
+            obj['metadata']['uid'] = self._uid
+        elif plural in {'services', 'networking.k8s.io/ingresses'}:
+            obj['status'] = {'loadBalancer': {}}
+        elif plural == 'gateway.networking.k8s.io/gateways':
+            status_of(obj).pop('addresses', None)
+        elif plural == 'persistentvolumes' and store_of(obj) and 'local' in obj['spec']:
+            obj['spec']['local']['path'] = str(self._place.volumes / name_of(obj) / 'data')
+        elif plural == 'persistentvolumeclaims' and store_of(obj) == self._file.index.store != '':
+            annotations_of(obj)[STORE] = self._place.store
+
+    def _node(self, node: Obj) -> None:
+        """An agent's Node keeps what users have added. The new agent reports the rest."""
+        spec, metadata, name = node.setdefault('spec', {}), node['metadata'], name_of(node)
+        if is_simulated(node):
+            self._gone |= {name} if node_number(name) > self._place.simulated_nodes else set()
+            return
+        if spec.get('podCIDR'):
+            spec['podCIDR'] = self._addresses.pod_range(spec['podCIDR'])
+            spec['podCIDRs'] = [spec['podCIDR']]
+            if not spec['podCIDR']:
+                del spec['podCIDR'], spec['podCIDRs']
+        if name not in self._place.nodes:
+            self._gone |= {name} if store_of_node(node) not in {'', SIMULATED} else set()
+            return
+        metadata['creationTimestamp'] = format_time(self._env.clock.wall())
+        metadata['annotations'] = {k: v for k, v in annotations_of(node).items() if 'kubeling.dev/' not in k}
+        taints = [t for t in spec.pop('taints', None) or () if not _is_of_condition(t)]
+        spec |= {'taints': taints} if taints else {}
+        extended = {k: v for k, v in (status_of(node).get('capacity') or {}).items() if '/' in k}
+        node['status'] = {'capacity': extended, 'allocatable': extended} if extended else {}
+
+    def _follow_nodes(self) -> None:
+        """Start the pods anew, and move pods and volumes from nodes that the new cluster lacks."""
+        place, store = self._place, self._file.index.store
+        for key, pod in self._listed('pods'):
+            if (node := spec_of(pod).get('nodeName')) in place.nodes or node in self._gone:
+                if is_pod_ready(pod) and not deleting(pod) and place.nodes:
+                    self.ready.add(key_of(pod))
+                pod['status'] = _status_at_start(pod)
+                self._put(key.decode(), pod)
+        volumes = {name_of(one) for _, one in self._listed('persistentvolumes') if store and store_of(one) == store}
+        volumes |= {name_of(one) for _, one in self._listed(_VOLUMES) if one['spec']['store'] == store}
+        relocation = Relocation(volumes, place.store, place.nodes or ['node-1'], self._gone)
+        for key, changed in [*relocation.changes(self._listed)]:
+            self._put(key.decode(), changed)
+
+    def _follow_services(self) -> None:
+        """Give Services their new addresses, and rename the claims on these."""
+        services = [*self._listed('services')]
+        moved = self._addresses.of_services([spec_of(service).get('clusterIP') or '' for _, service in services])
+        for key, service in services:
+            if (spec := spec_of(service)).get('clusterIP') in moved:
+                spec['clusterIP'] = moved[spec['clusterIP']]
+                spec['clusterIPs'] = [spec['clusterIP']]
+            if spec.get('loadBalancerIP'):
+                spec['loadBalancerIP'] = self._addresses.moved(spec['loadBalancerIP'])
+            if spec.get('externalIPs'):
+                spec['externalIPs'] = [*map(self._addresses.moved, spec['externalIPs'])]
+            self._put(key.decode(), service)
+        claims = [*self._listed('ranges'), *self._listed('networking.k8s.io/ipaddresses')]
+        claims = [(key, claim) for key, claim in claims if name_of(claim) in moved]
+        for key, _ in claims:
+            self._put(key.decode(), None)
+        for key, claim in claims:
+            claim['metadata']['name'] = moved[name_of(claim)]
+            self._put(f'{key.decode().rpartition("/")[0]}/{name_of(claim)}', claim)
+
+
+class _Addresses:
+    """Maps the addresses of one cluster to those of another. Each keeps its place in its range, if it fits."""
+
+    def __init__(self, old: Ranges, new: Ranges) -> None:
+        self._old, self._new = old, new
+
+    def moved(self, address: str) -> str:
+        """The new address of a node or load balancer. Any other address stays."""
+        for old, new in ((self._old.nodes, self._new.nodes), (self._old.balancers, self._new.balancers)):
+            if (offset := _offset(address, old)) is not None and offset < new.num_addresses:
+                return str(new[offset])
+        return address
+
+    def pod_range(self, cidr: str) -> str:
+        """A node's new podCIDR; empty if a controller has to choose one."""
+        first, _, prefix = cidr.partition('/')
+        if (offset := _offset(first, self._old.pods)) is None:
+            return cidr
+        new = self._new.pods
+        return f'{new[offset]}/{prefix}' if offset < new.num_addresses and int(prefix) >= new.prefixlen else ''
+
+    def of_services(self, addresses: list[str]) -> dict[str, str]:
+        """The new address for each of these that is in the old range. Raises ClusterError."""
+        new, last = self._new.services, self._new.services.num_addresses - 1
+        offsets = {a: offset for a in addresses if (offset := _offset(a, self._old.services)) is not None}
+        taken = set(offsets.values())
+        free = (offset for offset in range(RESERVED + 1, last) if offset not in taken)
+        offsets = {address: offset if offset < last else next(free, last) for address, offset in offsets.items()}
+        if last in offsets.values():
+            raise ClusterError(f'{new} is too small for the {len(offsets)} Services of the saved cluster.')
+        return {address: str(new[offset]) for address, offset in offsets.items()}
+
+
+def _offset(address: str, network: IPv4Network) -> int | None:
+    with contextlib.suppress(ValueError):  # `None`, or IPv6
+        if (parsed := IPv4Address(address)) in network:
+            return int(parsed) - int(network[0])
+    return None
+
+
+def _is_of_condition(taint: Obj) -> bool:
+    return str(taint['key']).startswith('node.kubernetes.io/') and taint['key'] != 'node.kubernetes.io/unschedulable'
+
+
+def _status_at_start(pod: Obj) -> Obj:
+    """The status of a pod that no node has started yet. A finished pod only loses its addresses."""
+    status = status_of(pod)
+    if is_pod_finished(pod):
+        return {key: value for key, value in status.items() if key not in {'podIP', 'podIPs', 'hostIP', 'hostIPs'}}
+    conditions = [c for c in status.get('conditions') or () if c['type'] == 'PodScheduled' or '/' in c['type']]
+    kept = {key: status[key] for key in _KEPT_STATUS if key in status}
+    return {'phase': 'Pending', **({'conditions': conditions} if conditions else {}), **kept}
+
+
+@contextlib.contextmanager
+def _checking(what: str) -> Iterator[None]:
+    try:
+        yield
+    except _MALFORMED as e:
+        raise Damaged(f'{what} is malformed ({type(e).__name__}: {e})') from e

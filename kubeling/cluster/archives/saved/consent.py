@@ -1,0 +1,154 @@
+"""What a saved cluster may have only with the user's consent, and what no disk should be asked to take.
+
+These checks see what the file shows. They are no sandbox: a pod or a policy of the file can create more later.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from kcore import imports
+from kcore.contracts.federation import NAMESPACE as HUB
+from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
+from kcore.contracts.programs import needs_machine
+from kcore.features.choice import Choice
+from kcore.meta.objects import Obj, get_path, key_of, name_of, spec_of
+from kcore.tasks import BadSetting
+from knode.images.layers import limits
+from kubeling.cluster.archives.saved.file import SavedFile, shown
+from kubeling.cluster.archives.saved.index import NAME
+from kubeling.cluster.archives.saved.parts import Damaged
+from kubeling.cluster.settings.layout import ClusterError
+
+if TYPE_CHECKING:
+    from kapi.registry.kind import Kind
+
+LISTED_MAX = 5
+NODES_MAX, SIMULATED_NODES_MAX = 10, 1000
+"""The most nodes that a file may ask for by itself."""
+OBJECTS_FREE_BYTES = 64 << 20
+"""What the objects may take beyond their share of the file. Each store member and API server has all of them."""
+FREE_SHARE_MIN = 0.1
+"""The share of the free space that the unpacked file must leave."""
+POOL = 'kube-system/load-balancer'
+OF_NODES = frozenset({'configmaps', 'namespaces', 'nodes', 'persistentvolumes', 'pods', 'secrets', 'services'})
+"""The kinds from whose fields a node makes paths and sockets."""
+
+
+def require(file: SavedFile, reasons: Iterable[str]) -> None:
+    """Raise ClusterError if there is a reason to ask the user."""
+    if found := [*islice(reasons, LISTED_MAX + 1)]:
+        listed = '; '.join([*map(shown, found[:LISTED_MAX]), *['and more'] * (len(found) > LISTED_MAX)])
+        raise ClusterError(f'{file.path} needs your consent: {listed}. If you trust its author, add --trust.')
+
+
+def of_sizes(file: SavedFile) -> Iterator[str]:
+    """Reasons that the index shows: contents that are far larger than the file."""
+    objects, parts = file.index.objects, [part for _, part in file.index.parts()]
+    if (room := sum(part.room for part in parts)) > limits.bytes_max(packed := sum(part.packed for part in parts)):
+        yield f'its {packed:,} bytes unpack to {room:,}'
+    elif objects.room > OBJECTS_FREE_BYTES + limits.EXPANSION_MAX * objects.packed:
+        yield f'the {objects.packed:,} bytes of its objects unpack to {objects.room:,}'
+
+
+def of_nodes(nodes: int, simulated: int) -> Iterator[str]:
+    """Reasons in the numbers of nodes that the user has left to the file."""
+    if nodes > NODES_MAX:
+        yield f'it has {nodes} nodes, and --nodes was not given'
+    if simulated > SIMULATED_NODES_MAX:
+        yield f'it has {simulated} simulated nodes, and --simulated-nodes was not given'
+
+
+def require_room(file: SavedFile, *needed: tuple[Path, int]) -> None:
+    """Raise ClusterError unless the disks of these directories have room for so many bytes. Raises OSError."""
+    for directory, _ in needed:
+        disk, device = os.statvfs(directory), directory.stat().st_dev
+        free, size = disk.f_bavail * disk.f_frsize, sum(n for d, n in needed if d.stat().st_dev == device)
+        if size > free * (1 - FREE_SHARE_MIN):
+            raise ClusterError(f'{file.path} needs {size / 1e6:,.0f} MB, and the disk has {free / 1e6:,.0f} MB free.')
+
+
+@dataclass(frozen=True)
+class Inspector:
+    """Finds the reasons in objects. They go to the store directly, so no API server has checked them."""
+
+    choice: Choice
+    has_processes: bool
+    """Whether pods run on this machine. Simulated ones reach nothing."""
+    is_private: bool
+    allows_programs: bool
+    has_namespaces: bool
+
+    def reasons(self, plural: str, obj: Obj) -> Iterator[str]:
+        """Raises Damaged for what no cluster can have stored. It puts the object into its normal form."""
+        what = f'{obj.get("kind")} {key_of(obj)}'
+        if plural == f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}':
+            if not all(re.fullmatch(NAME, name) for name in (name_of(obj), obj['spec'].get('source') or 'a')):
+                raise Damaged(f'{what} names a path')
+            if obj['spec'].get('recycle') and self.has_processes:
+                yield f'{what} empties {obj["spec"]["recycle"]}'
+        elif error := self._error(plural, obj):
+            yield f'{what} is invalid ({error})'
+        elif self.has_processes:
+            yield from (f'{what} {deed}' for deed in self._reach(plural, obj))
+
+    @cached_property
+    def _kinds(self) -> dict[str, Kind]:
+        with imports.quickly():
+            from kapi.release.apis import served  # noqa: PLC0415 — a trusted file does not need the kinds
+
+        try:
+            stored = [kind.under(self.choice.gates) for kind in served(self.choice) if not (kind.alias or kind.storage)]
+        except BadSetting as e:
+            raise Damaged(str(e)) from e
+        return {f'{kind.resource.group}/{kind.resource.plural}'.lstrip('/'): kind for kind in stored}
+
+    def _error(self, plural: str, obj: Obj) -> str:
+        if (kind := self._kinds.get(plural)) is None or 'create' not in kind.verbs:
+            return ''
+        from kapi.schemas.builtin import schema_for  # noqa: PLC0415
+
+        if plural in OF_NODES or obj['apiVersion'] == kind.resource.api_version:
+            schema = schema_for(kind.resource, self.choice.gates)
+            if not schema.sift(obj) and (error := schema.inspect(obj).type_error):
+                return error
+        errors = kind.strategy.validate(obj, None) if plural in OF_NODES else ()
+        return next((f'{error.field}: {error.message}' for error in errors), '')
+
+    def _reach(self, plural: str, obj: Obj) -> Iterator[str]:
+        from kapi.admission.podsecurity.templates import TEMPLATES, template_of  # noqa: PLC0415
+
+        spec, (group, _, name) = spec_of(obj), plural.rpartition('/')
+        if plural == 'pods' or (group, name) in TEMPLATES:
+            yield from self._of_pod(obj if plural == 'pods' else template_of(obj))
+        elif plural == 'persistentvolumes' and directory_of(obj) and not (store_of(obj) and 'hostPath' not in spec):
+            yield f'is the host path {directory_of(obj)}'
+        elif plural == 'services' and spec.get('externalIPs'):
+            yield f'listens at {", ".join(spec["externalIPs"])}'
+        elif plural == 'configmaps' and key_of(obj) == POOL and (addresses := get_path(obj, 'data.addresses')):
+            yield f'lets load balancers listen at {addresses}'
+        elif plural == 'namespaces' and name_of(obj) == HUB:
+            yield 'makes the cluster control others'
+
+    def _of_pod(self, pod: Obj) -> Iterator[str]:
+        from kapi.admission.podsecurity.checks import containers, violations  # noqa: PLC0415
+
+        spec, ignored = spec_of(pod), {'programs of the machine'}
+        if self.is_private:  # the node's network is its own
+            spec, ignored = spec | {'hostNetwork': False}, ignored | {'hostPort'}
+        broken = violations('baseline', (1, self.choice.gates.minor), pod.get('metadata') or {}, spec)
+        if reasons := [violation.reason for violation in broken if violation.reason not in ignored]:
+            yield f'goes beyond the Pod Security level baseline ({", ".join(reasons)})'
+        elif not self.allows_programs:
+            images = [container.get('image') or '' for container in containers(spec)]
+            if program := next(filter(needs_machine, images), ''):
+                yield f'runs {program} of this machine'
+            elif images and not self.has_namespaces:
+                yield f'runs {images[0]} without namespaces on this machine'

@@ -1,0 +1,149 @@
+"""The copier: packs directory trees into parts of a file, or unpacks them. `trees` starts it.
+
+It is a separate process because it becomes root of a user namespace like the containers', where their files have the
+owners that they see. It reads a JSON request from standard input, and prints a JSON result.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import json
+import os
+import signal
+import stat
+import sys
+from contextlib import suppress
+from typing import Any
+
+if __name__ == '__main__':
+    REQUEST = json.load(sys.stdin.buffer)
+    sys.path += [os.path.abspath(f'{__file__}/../../../../..'), *REQUEST['import_path']]
+
+from knode.images.layers.apply import OVERLAY_XATTRS, OWNER
+from knode.images.layers.checksum import checksum
+from knode.images.layers.overlay import sync
+from knode.localvolumes import archive, quota, trees
+from knode.node.linux import host, userns
+from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from kubeling.cluster.archives.saved import parts
+
+SYNC_FILE_RANGE_WRITE = 2
+LARGE_BYTES = 1 << 18
+KEPT = ('user.', 'security.capability', 'system.posix_acl_')
+"""The extended attributes that travel. Others, such as `trusted.*` and SELinux labels, belong to the machine."""
+OPAQUE = ('user.overlay.opaque', b'y')
+"""The only attribute of overlayfs that a layer needs: its directory hides those of the layers below."""
+
+_libc = ctypes.CDLL(None)
+
+
+class Copier:
+    def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
+        self._fd, self._durable = fd, durable
+        self._one_id = ids is userns.Ids.SINGLE or os.geteuid() != 0
+        self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
+
+    def pack(self, jobs: list[dict[str, Any]]) -> dict[str, Any]:
+        """Append the trees to the file. `changed` has those that were not the same from before the first to the end."""
+        before = [trees.fingerprint(job['tree']) for job in jobs]
+        packed = [self._pack(job['tree'], job['kind'], job['checksum']) for job in jobs]
+        changed = [job['what'] for job, was in zip(jobs, before, strict=True) if trees.fingerprint(job['tree']) != was]
+        return {'parts': packed, 'changed': changed}
+
+    def _pack(self, tree: str, kind: str, expected: int | None) -> parts.Part:
+        if expected is not None:
+            os.chdir(os.path.dirname(tree))
+            if checksum(os.path.basename(tree)) != expected:
+                raise OSError(errno.EBADMSG, 'the files are damaged; pull or load the image again', tree)
+
+        def attributes_of(entry: trees.Entry) -> trees.Attributes:
+            found = trees.attributes_of(entry)
+            if self._one_id or not found.uid:  # any user may write the note, but only on own files
+                uid, gid = _noted(found) or (0, 0 if self._one_id else found.gid)
+                found = found._replace(uid=uid, gid=gid)
+            unowned = kind == 'volume' and entry.is_directory and (self._one_id or self._unowned in found.extended)
+            return found._replace(extended=_kept(found, kind) | ({UNOWNED: b''} if unowned else {}))
+
+        return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=kind == 'layer'))
+
+    def unpack(self, jobs: list[dict[str, Any]]) -> dict[str, Any]:
+        """Create the trees. The directory above each must exist."""
+        for job in jobs:
+            with trees.opened(os.path.dirname(job['tree'])) as home:
+                if job['kind'] == 'volume':
+                    quota.start_project(home)
+                try:
+                    self._unpack(job['tree'], job['kind'], parts.Part(*job['part']))
+                except OSError as e:
+                    if e.errno in {errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS}:
+                        raise OSError(e.errno, e.strerror, job['tree']) from e
+                    why = e.__cause__ if e.errno == errno.EBADMSG else f'{e.filename}: {e.strerror}'
+                    raise parts.Damaged(f'{job["what"]}: {why}') from e
+                if job['kind'] == 'volume':
+                    quota.limit(home, job['size'])
+        return {}
+
+    def _unpack(self, tree: str, kind: str, part: parts.Part) -> None:
+        def set_attributes(new: str, wanted: trees.Attributes) -> bool:
+            if kind == 'plain' and not (stat.S_ISREG(wanted.mode) or stat.S_ISDIR(wanted.mode)):
+                raise ValueError('it has a link or a pipe')
+            if self._durable and stat.S_ISREG(wanted.mode):
+                _begin_to_sync(new)
+            if kind == 'plain':
+                return True
+            extended, owner = _kept(wanted, kind), b'%d:%d' % (wanted.uid, wanted.gid)
+            if kind == 'volume' and UNOWNED in wanted.extended and not self._one_id:
+                extended[self._unowned] = b''
+            if self._one_id:
+                extended |= {OWNER: owner} if wanted.uid or wanted.gid else {}
+                wanted = wanted._replace(uid=-1, gid=-1)
+            if not trees.set_attributes(new, wanted._replace(extended=extended)):
+                with suppress(OSError):  # a link or a pipe has no attributes
+                    os.setxattr(new, OWNER, owner, follow_symlinks=False)
+            return True
+
+        with parts.reading(self._fd, part) as content:
+            archive.unpack(content, tree, set_attributes, whiteouts=kind == 'layer', room=part.room)
+
+
+def _begin_to_sync(path: str) -> None:
+    """Let the disk write a large file while the next ones are unpacked, so that the final sync finds little to do."""
+    if os.lstat(path).st_size >= LARGE_BYTES:
+        with trees.opened(path) as fd:
+            _libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), SYNC_FILE_RANGE_WRITE)
+
+
+def _noted(found: trees.Attributes) -> tuple[int, int] | None:
+    """The owner that a file should have had; None if it has no such note."""
+    uid, _, gid = found.extended.get(OWNER, b'')[:24].partition(b':')
+    is_valid = uid.isdigit() and gid.isdigit() and max(int(uid), int(gid)) < (1 << 32) - 1
+    return (int(uid), int(gid)) if is_valid else None
+
+
+def _kept(attributes: trees.Attributes, kind: str) -> dict[str, bytes]:
+    kept = {k: v for k, v in attributes.extended.items() if k.startswith(KEPT) and k not in {OWNER, UNOWNED}}
+    if kind != 'layer':
+        return kept
+    return {k: v for k, v in kept.items() if not k.startswith(OVERLAY_XATTRS.decode()) or (k, v) == OPAQUE}
+
+
+def serve(request: dict[str, Any]) -> dict[str, Any]:
+    """Carry out a request, in a process that has entered its user namespace."""
+    copier = Copier(request['fd'], userns.Ids(request['ids']), durable=bool(request['sync']))
+    try:
+        result = (copier.pack if request['operation'] == 'pack' else copier.unpack)(request['jobs'])
+        for directory in request['sync']:
+            with trees.opened(directory) as fd:
+                sync(fd)
+    except parts.Damaged as e:
+        return {'damaged': str(e)}
+    except OSError as e:
+        return {'errno': e.errno, 'message': e.strerror, 'path': os.fsdecode(e.filename or '')}
+    return result
+
+
+if __name__ == '__main__':
+    userns.enter(userns.Ids(REQUEST['ids']))
+    host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
+    json.dump(serve(REQUEST), sys.stdout)

@@ -1,0 +1,102 @@
+"""Unpacks the volumes, images and registry of a saved cluster into the directories of a new one."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from kcore.contracts.registry import FOLDER as REGISTRY
+from kcore.env import Env
+from kcore.statefile import write_state
+from knode.images.layers.overlay import FILES
+from knode.images.layers.store import METADATA, Layer, name_of
+from knode.images.reference import parse
+from knode.images.registry.hosted import add_former_port
+from knode.images.registry.manifests import ImageConfig
+from knode.images.registry.records import Records, StoredImage
+from knode.localvolumes.operations import DATA
+from knode.node.errors import NodeError
+from knode.node.linux import userns
+from knode.node.linux.userns import Ids
+from kubeling.cluster.archives.saved import consent, trees
+from kubeling.cluster.archives.saved.file import SavedFile, refusing
+from kubeling.cluster.archives.saved.index import Image
+from kubeling.cluster.archives.saved.parts import Damaged
+from kubeling.cluster.archives.saved.trees import Job
+from kubeling.cluster.settings.layout import Layout
+
+
+def names_of_nodes(layout: Layout) -> list[str]:
+    return [layout.node_name(n) for n in range(1, layout.nodes + 1)]
+
+
+def ids_of_new_nodes() -> Ids | None:
+    """The user ids that the nodes of a new cluster will give their containers."""
+    best = userns.available()
+    return Ids.SINGLE if best is Ids.RANGE and os.environ.get('KNODE_USER_IDS') == Ids.SINGLE else best
+
+
+@dataclass(frozen=True, slots=True)
+class Files:
+    file: SavedFile
+    volumes: Path
+    images: Path
+    """Two empty directories: for the volumes' homes, and for the nodes' images."""
+    nodes: Sequence[str]
+    env: Env
+
+    @contextlib.contextmanager
+    def unpacking(self, *, sync: bool) -> Iterator[None]:
+        """Unpack all in other processes during the block. Raises ClusterError, OSError."""
+        ids, index = ids_of_new_nodes(), self.file.index
+        volumes = [
+            Job(f'volume {name}', 'volume', self.volumes / name / DATA, part=volume.part, size=volume.size)
+            for name, volume in index.volumes.items()
+        ]
+        images = [
+            Job(f'layer {chain}', 'layer', self._layer(chain, ids) / FILES, part=part)
+            for chain, part in index.layers.items()
+            if ids  # without namespaces no image runs
+        ]
+        if index.registry:
+            images.append(Job('the registry', 'plain', self.images / REGISTRY, part=index.registry))
+        consent.require_room(self.file, (self.volumes, _room(volumes)), (self.images, _room(images)))
+        for job in (*volumes, *images):
+            self.env.disk.mkdir(job.tree.parent.parent)
+            self.env.disk.mkdir(job.tree.parent)
+        with trees.unpacking(self.file, [*volumes, *images], ids, [self.volumes, self.images] if sync else []):
+            with refusing(self.file.path):
+                for image in index.images if ids else ():
+                    self._record(image, ids)
+            yield
+        if index.registry:
+            add_former_port(self.env.disk, self.images, index.registry_port)
+
+    def _layer(self, chain: str, ids: Ids | None) -> Path:
+        return self.images / f'layers-{ids}' / name_of(chain)
+
+    def _record(self, image: Image, ids: Ids | None) -> None:
+        """Write the records of an image and its layers. An agent adds a layer's checksum when it first reads it."""
+        for number, (chain, diff_id) in enumerate(zip(image.chain, image.config.diff_ids, strict=True)):
+            layer = Layer(chain, diff_id, image.chain[:number][::-1])
+            write_state(self.env.disk, self._layer(chain, ids) / METADATA, asdict(layer), sync=False)
+        fields = image.model_dump(exclude={'nodes'})
+        stored = StoredImage(**fields | {'config': ImageConfig(**fields['config'])})
+        try:
+            references = [parse(name) for name in (*image.tags, *image.digests)]
+        except NodeError as e:
+            raise Damaged(f'an image has a wrong name: {e}') from e
+        saved = Layout(Path(), nodes=self.file.index.settings.nodes, node_names=self.file.index.settings.node_names)
+        are_the_same = [*self.nodes] == names_of_nodes(saved)  # else pods move, and every node gets every image
+        for node in self.nodes:
+            if node in image.nodes or not are_the_same:
+                (records := Records(self.env, self.images, node)).put(stored, [], '')
+                for reference in references:
+                    records.remember(reference)
+
+
+def _room(jobs: Sequence[Job]) -> int:
+    return sum(job.part.room for job in jobs if job.part)

@@ -1,0 +1,136 @@
+"""The index of a saved cluster's file: the cluster's settings, and what each part is.
+
+The file may be a stranger's. So all that becomes a path, a flag or a line of a message has a pattern or a limit here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from ipaddress import IPv4Network
+from typing import Annotated, Literal, Self
+
+from pydantic import AwareDatetime, BaseModel, Field, model_validator
+
+from kcore.contracts import simulation
+from kcore.features.choice import Choice
+from kubeling.cluster.archives.saved.parts import Part
+from kubeling.cluster.settings.layout import NODES_MAX, STORES_MAX, Layout
+
+NAME = '[a-z0-9][-a-z0-9.]{0,252}'
+"""The name of a volume or a node."""
+IMAGE_NAMES_MAX = 5000
+"""Each takes a synced file."""
+Line = Annotated[str, Field(pattern=r'^[^\p{Cc}]*$', max_length=4096)]
+Digest = Annotated[str, Field(pattern=r'^sha256:[0-9a-f]{64}$')]
+Count = Annotated[int, Field(ge=0, lt=1 << 60)]
+Texts = tuple[str, ...]
+
+
+class Settings(BaseModel):
+    """The options of `kctl cluster up` that follow the file, named as in `Layout`."""
+
+    stores: int = Field(ge=1, le=STORES_MAX)
+    nodes: int = Field(ge=0, le=NODES_MAX)
+    node_names: tuple[Annotated[str, Field(pattern=f'^{NAME}$')], ...] = Field((), max_length=NODES_MAX)
+    simulated_nodes: int = Field(ge=0, le=simulation.NODES_MAX)
+    pod_network: Literal['loopback', 'private']
+    image_sources: tuple[Literal['registry', 'catalogue'], ...] = Field(min_length=1, max_length=2)
+    without: tuple[Literal['controllers', 'scheduler'], ...]
+    devices: tuple[Annotated[str, Field(pattern=r'^[a-z0-9][-a-z0-9.]{0,62}=[0-9]{1,4}$')], ...] = Field(max_length=64)
+    machine_programs: Literal['allow', 'refuse']
+    component_pods: bool
+    registry: bool
+
+
+class Ranges(BaseModel):
+    """The addresses of a cluster."""
+
+    pods: IPv4Network
+    services: IPv4Network
+    nodes: IPv4Network
+    balancers: IPv4Network
+
+    @classmethod
+    def of(cls, layout: Layout) -> Self:
+        ranges = layout.cluster_cidr, layout.service_cidr, layout.node_cidr, layout.cidr('load balancers')
+        return cls.model_validate(dict(zip(cls.model_fields, ranges, strict=True)))
+
+
+class Volume(BaseModel):
+    part: Part
+    size: Count
+    """The capacity in bytes."""
+
+
+class Config(BaseModel):
+    """The fields of `knode.images.registry.manifests.ImageConfig`."""
+
+    diff_ids: tuple[Digest, ...]
+    platform: Line
+    entrypoint: Texts
+    cmd: Texts
+    env: dict[str, str]
+    cwd: str
+    user: str
+    stop_signal: str
+    volumes: Texts
+
+
+class Image(BaseModel):
+    """The fields of `knode.images.registry.records.StoredImage`, and the nodes that have this record."""
+
+    nodes: list[Line]
+    id: Digest
+    config: Config
+    chain: tuple[Digest, ...] = Field(min_length=1, max_length=127)
+    size_bytes: Count
+    tags: tuple[Line, ...]
+    digests: tuple[Line, ...]
+    loaded: bool
+    logins: dict[str, Texts]
+
+
+class Index(BaseModel):
+    kubeling: Line
+    """The release that wrote the file."""
+    time: AwareDatetime = Field(gt=datetime(1970, 1, 2, tzinfo=UTC), lt=datetime(9000, 1, 1, tzinfo=UTC))
+    architecture: Line
+    revision: Count
+    choice: Choice
+    settings: Settings
+    options: list[Line] = Field(max_length=1000)
+    """The options that name something of the machine. They are only shown."""
+    ranges: Ranges
+    authority: str = Field(max_length=1 << 16)
+    """The certificates of the cluster's authority, as PEM. They tell what it has signed."""
+    store: str = Field(pattern=r'^[A-Za-z0-9][-A-Za-z0-9]{0,62}$|^$')
+    """The id of the volume store."""
+    objects: Part
+    serving: list[Line]
+    """The keys of the Services that had a ready endpoint."""
+    volumes: dict[Annotated[str, Field(pattern=f'^{NAME}$')], Volume]
+    layers: dict[Digest, Part]
+    """The unpacked layers, by their chain ids."""
+    images: list[Image]
+    registry: Part | None
+    """The directory of the cluster's own registry."""
+    registry_port: int = Field(ge=0, le=65535)
+
+    @model_validator(mode='after')
+    def _check_images(self) -> Self:
+        if {layer for image in self.images for layer in image.chain} != self.layers.keys():
+            raise ValueError('its layers are not those of its images')
+        if any(len(image.chain) != len(image.config.diff_ids) for image in self.images):
+            raise ValueError('an image has two different numbers of layers')
+        if sum(1 + len(image.tags) + len(image.digests) for image in self.images) > IMAGE_NAMES_MAX:
+            raise ValueError(f'it has more than {IMAGE_NAMES_MAX} images and names of images')
+        return self
+
+    def parts(self) -> Iterator[tuple[str, Part]]:
+        """Each part, with its name for messages."""
+        yield 'the objects', self.objects
+        yield from ((f'volume {name}', volume.part) for name, volume in self.volumes.items())
+        yield from ((f'layer {chain}', part) for chain, part in self.layers.items())
+        if self.registry:
+            yield 'the registry', self.registry

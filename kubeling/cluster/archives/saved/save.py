@@ -1,0 +1,266 @@
+"""`kctl cluster save`: writes the objects, volumes and images of a cluster, which may be running, to one file."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import orjson
+
+from kapi.release import record
+from kapi.storage.base import Storage
+from kapi.storage.cache import REGISTRY
+from kapi.storage.encryption import encrypted
+from kcore import __version__
+from kcore.contracts.federation import NAMESPACE as HUB
+from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
+from kcore.contracts.registry import FOLDER
+from kcore.env import Env
+from kcore.features.choice import INHERITED, Choice
+from kcore.meta.objects import Obj, key_of, name_of
+from kcore.statefile import read_state
+from knode.images.layers.removal import remove_tree
+from knode.images.layers.store import METADATA, RECORDS, LayerStore
+from knode.images.registry.records import Records
+from knode.localvolumes import ownership
+from knode.localvolumes.store import Store
+from knode.localvolumes.trees import copy
+from knode.node.linux import userns
+from knode.node.linux.userns import Ids
+from knode.node.machine import architecture
+from kubeling.cluster import external_store
+from kubeling.cluster.archives.backup.file import new_file
+from kubeling.cluster.archives.backup.volumes import has_data
+from kubeling.cluster.archives.saved import file, hosted, objects, parts, pause, trees
+from kubeling.cluster.archives.saved.file import SavedFile
+from kubeling.cluster.archives.saved.files import names_of_nodes
+from kubeling.cluster.archives.saved.index import Ranges, Settings
+from kubeling.cluster.archives.saved.leaks import Found, Search
+from kubeling.cluster.archives.saved.start import contents, machine_options, served_by
+from kubeling.cluster.archives.saved.trees import Changed, Job
+from kubeling.cluster.archives.store import builtin
+from kubeling.cluster.directory import clusters, intact, lock
+from kubeling.cluster.lifecycle import places
+from kubeling.cluster.plan import SECRET_KEYS
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import CONFIG_FILE, ClusterError, Layout
+from kubeling.files import git_warning
+
+ATTEMPTS = 3
+"""A save begins again if a volume changes although its pods are paused, as when another pod starts."""
+PAGE_KEYS = 500
+SLICES = f'{REGISTRY}discovery.k8s.io/endpointslices/'
+
+
+def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> list[str]:
+    """Write the file, and return the lines to print. An earlier file stays unless all succeeds.
+
+    Raises ClusterError, StorageError, OSError.
+    """
+    if layout.has_peers:
+        raise ClusterError('a cluster of `kctl server` cannot be saved; `kctl backup` writes a backup of it.')
+    if layout.data.stat().st_uid != os.geteuid():
+        raise ClusterError(f'{layout.data} belongs to another user, who has to save it.')
+    _require_replaceable(path)
+    written: list[SavedFile] = []
+
+    def verify(stream: BinaryIO) -> None:
+        written.append(saved := SavedFile.of(path, stream.fileno()))
+        saved.verify()
+        with saved.reading(saved.index.objects) as source:
+            for _ in objects.read(source, saved.index.objects.room):
+                pass
+
+    with lock.exclusive(layout, env, say), new_file(Path(os.path.realpath(path)), env, verify) as stream:
+        for attempt in range(1, ATTEMPTS + 1):
+            try:
+                (saving := _Saving(layout, stream.fileno(), env)).write()
+                break
+            except Changed as e:
+                if attempt == ATTEMPTS:
+                    raise ClusterError(f'{e}, in {ATTEMPTS} attempts. Try it while the cluster is down.') from e
+    holds = f'{path} ({max(path.stat().st_size / 1e6, 0.1):.1f} MB) holds {contents(written[0])}.'
+    return [f'{holds} Its Secrets are not encrypted.', *saving.notes, *git_warning(path, 'Secrets')]
+
+
+def _require_replaceable(path: Path) -> None:
+    if not path.exists():
+        return
+    if path.is_file():
+        with path.open('rb') as stream:
+            if stream.read(len(file.MAGIC)) in {file.MAGIC, b''}:
+                return
+    raise ClusterError(f'{path} exists and is no saved cluster, so it is not replaced; name another file.')
+
+
+@dataclass
+class _Saving:
+    """One attempt."""
+
+    layout: Layout
+    fd: int
+    env: Env
+    notes: list[str] = field(default_factory=list)
+    _volumes: dict[str, int] = field(default_factory=dict)
+    """The capacity of each volume that has data."""
+
+    @property
+    def _store(self) -> Store:
+        return Store(self.layout.volumes)
+
+    def write(self) -> None:
+        layout, env, ids = self.layout, self.env, self._ids()
+        file.begin(self.fd)
+        revision, choice, stored = asyncio.run(self._read_store())
+        part = parts.write(self.fd, partial(objects.write, self._kept(stored)))
+        volumes = self._write_volumes(ids)
+        images = asyncio.run(self._write_images(ids))
+        slices = (orjson.loads(value) for key, value in stored if key.startswith(SLICES))
+        settings = {name: getattr(layout, name) for name in Settings.model_fields}
+        settings |= {'stores': layout.stores or 3, 'devices': [one for one in layout.devices if '/' not in one]}
+        index = {
+            'kubeling': __version__, 'time': env.clock.wall(), 'architecture': architecture(), 'revision': revision,
+            'choice': choice, 'settings': settings, 'options': machine_options(layout), 'ranges': Ranges.of(layout),
+            'authority': self._authority(), 'store': self._store.id(), 'objects': part, 'volumes': volumes, **images,
+            'registry_port': layout.address('registry', 1)[1], 'serving': sorted({*map(served_by, slices)} - {''}),
+        }  # fmt: skip
+        file.finish(self.fd, index)
+        manifests = [n for n in range(1, layout.nodes + 1) if env.disk.listdir(layout.manifests(n))]
+        self.notes += (f'The static pods of {layout.manifests(n)} are not in the file.' for n in manifests)
+        if env.disk.exists(layout.data / CONFIG_FILE):
+            self.notes.append(f'The settings of components in {CONFIG_FILE} are not in the file; see --config.')
+
+    def _ids(self) -> Ids | None:
+        """The user ids with which the nodes have written their files."""
+        best, recorded = userns.available(), ownership.recorded(self._store.root)
+        if recorded is Ids.RANGE and best is not Ids.RANGE:
+            raise ClusterError('the files of this cluster belong to a range of user ids, which this user has lost.')
+        return Ids.SINGLE if best is Ids.RANGE and recorded is Ids.SINGLE else best
+
+    def _authority(self) -> str:
+        return self.env.disk.read(self.layout.pki / 'ca.crt').decode()
+
+    async def _read_store(self) -> tuple[int, Choice, list[tuple[str, bytes]]]:
+        """All objects at one revision. A stopped cluster's members run in this process, on ports that are free."""
+        layout, env = self.layout, self.env
+        running = bool(clusters.of(layout, env))
+        async with contextlib.AsyncExitStack() as stack:
+            if layout.stores and not running:
+                intact.require_majority(layout, env)
+                layout = self._copy_of_store(stack.enter_context(self._scratch()))
+            driver: Storage = await (
+                stack.enter_async_context(external_store.connected(layout.storage, env))
+                if layout.storage
+                else stack.enter_async_context(builtin.opened(layout, env, running=running))
+            )
+            storage = encrypted(driver, layout.pki / SECRET_KEYS, env)
+            page = await storage.list(REGISTRY, limit=PAGE_KEYS)
+            items, revision = [*page.items], page.rv
+            while page.remaining:
+                page = await storage.list(REGISTRY, rv=revision, limit=PAGE_KEYS, after=items[-1].key)
+                items += page.items
+        choice = next((record.decode(item.value) for item in items if item.key == record.KEY), INHERITED)
+        return revision, choice, [(item.key, item.value) for item in items]
+
+    def _copy_of_store(self, folder: Path) -> Layout:
+        """Copy what the members need. Their start converts files, which an earlier release then cannot read."""
+        layout = self.layout
+        members = [layout.store_data(n) for n in range(1, layout.stores + 1)]
+        markers = layout.data.glob('run/member-*')
+        self.env.disk.mkdir(folder / 'run')
+        for path in (layout.data / 'cluster.json', layout.pki, *members, *markers):
+            if path.exists():
+                copy(os.path.realpath(path), str(folder / path.relative_to(layout.data)))
+        alone = replace(layout, data=folder, nodes=0, apis=0, managers=0, registry=False)
+        return places.choose(alone, self.env, movable=True)
+
+    def _kept(self, stored: list[tuple[str, bytes]]) -> Iterator[tuple[str, bytes]]:
+        search = Search(self.layout, self.env)
+        for key, value in stored:
+            if objects.scrub(key, obj := orjson.loads(value)):
+                plural = objects.plural_of(key)
+                self._check(f'{obj.get("kind")} {key_of(obj)}', search.within(obj))
+                self._look_at(plural, obj)
+                yield key, objects.encode(obj)
+
+    def _check(self, what: str, found: Found) -> None:
+        if found.key:
+            raise ClusterError(
+                f'{what} has the key of {found.key}, which must not get into the file; delete it. '
+                'The key may be in an annotation of `kubectl apply`, or in the record of a Helm release.'
+            )
+        if found.opens:
+            self.notes.append(f'{what} has a client certificate. It opens {found.opens}, and none of the copies.')
+        if found.is_partial:
+            self.notes.append(f'{what} has more encoded data than were searched for keys of the cluster.')
+
+    def _look_at(self, plural: str, obj: Obj) -> None:
+        if plural == f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}' and has_data(obj):
+            if obj['spec']['store'] != self._store.id():
+                raise ClusterError(
+                    f'volume {name_of(obj)} of {obj["spec"]["nodeName"]} is not in {self._store.root}. Only the '
+                    'volumes of one directory can be saved; if KNODE_VOLUME_DIR names it, set that here too.'
+                )
+            self._volumes[name_of(obj)] = obj['spec']['size']
+        elif plural == 'persistentvolumes' and not store_of(obj):
+            where = directory_of(obj) or 'not a directory'
+            self.notes.append(f'The data of the hand-made volume {name_of(obj)} ({where}) are not in the file.')
+        elif plural == 'namespaces' and name_of(obj) == HUB:
+            raise ClusterError('this cluster is the hub of a federation, and each copy would control its members.')
+
+    def _write_volumes(self, ids: Ids | None) -> dict[str, Any]:
+        jobs = [Job(f'volume {name}', 'volume', Path(self._store.data(name))) for name in self._volumes]
+        nodes = [self.layout.data / one.name for one in everyone(self.layout) if one.role == 'node']
+        volumes = [str(job.tree) for job in jobs]
+        packed = pause.while_paused(nodes, volumes, partial(trees.pack, self.fd, jobs, ids), self.env)
+        return {
+            name: {'part': part, 'size': self._volumes[name]} for name, part in zip(self._volumes, packed, strict=True)
+        }
+
+    async def _write_images(self, ids: Ids | None) -> dict[str, Any]:
+        """Write the layers and the registry. No node records an image or removes a layer meanwhile."""
+        root = self.layout.data / 'images'
+        layers = LayerStore(self.env, root, '', ids or Ids.ROOT)
+        self.env.disk.mkdir(root)
+        async with layers.lock(RECORDS):
+            images: dict[bytes, Obj] = {}
+            for node in names_of_nodes(self.layout):
+                for image in Records(self.env, root, node).stored():
+                    if all(map(layers.has, image.chain)):
+                        images.setdefault(orjson.dumps(image), asdict(image) | {'nodes': []})['nodes'].append(node)
+                    else:
+                        self.notes.append(f'{node} has lost files of the image {(*image.tags, image.id)[0]}.')
+            chains = [*dict.fromkeys(chain for image in images.values() for chain in image['chain'])]
+            jobs = [Job('a layer', 'layer', path, self._checksum(path)) for path in map(layers.path, chains)]
+            packed = dict(zip(chains, trees.pack(self.fd, jobs, ids), strict=True))
+        return {'images': [*images.values()], 'layers': packed, 'registry': self._write_registry(root / FOLDER, ids)}
+
+    def _write_registry(self, root: Path, ids: Ids | None) -> parts.Part | None:
+        if not self.env.disk.exists(root):
+            return None
+        with self._scratch() as folder:
+            try:
+                hosted.gather(root, folder / FOLDER, self.env)
+            except FileNotFoundError as e:
+                raise Changed('the registry changed while it was read') from e
+            return trees.pack(self.fd, [Job('the registry', 'plain', folder / FOLDER)], ids)[0]
+
+    @contextlib.contextmanager
+    def _scratch(self) -> Iterator[Path]:
+        """An empty directory. What a killed save has left there is removed first."""
+        folder = self.layout.data / 'run' / 'saving'
+        remove_tree(folder)
+        self.env.disk.mkdir(folder)
+        try:
+            yield folder
+        finally:
+            remove_tree(folder)
+
+    def _checksum(self, layer: Path) -> int | None:
+        return read_state(self.env.disk, layer.with_name(METADATA)).get('checksum')

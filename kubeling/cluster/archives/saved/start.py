@@ -1,0 +1,245 @@
+"""`kctl cluster up --from`: makes a data directory of a saved cluster, and starts it.
+
+All is unpacked beside its place, and moved there just before `cluster.json` is written. A failure until then leaves
+nothing. After `kill -9` the next attempt removes the rest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from kclient.api import Client
+from kclient.kubeconfig import load
+from kcore import gitignore, imports
+from kcore.env import Env
+from kcore.features.choice import Wish
+from kcore.meta.gvk import ENDPOINTSLICES, PODS, Resource
+from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, key_of, labels_of, namespace_of
+from kcore.tasks import BadSetting
+from knode.images.layers.removal import remove_tree
+from knode.localvolumes.store import Store
+from knode.node.machine import architecture
+from kubeling.cluster import release
+from kubeling.cluster.archives.saved import consent
+from kubeling.cluster.archives.saved.file import SavedFile, shown
+from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes, names_of_nodes
+from kubeling.cluster.directory import claims
+from kubeling.cluster.directory.processes import in_a_fork
+from kubeling.cluster.lifecycle import launch, places
+from kubeling.cluster.lifecycle.cluster import check_ports
+from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
+from kubeling.cluster.settings import network
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import PRIVATE, ClusterError, Layout
+
+STAGE = '.unpacking'
+NAMED_MAX = 3
+
+
+@dataclass(slots=True)
+class Origin:
+    """The file from which a new cluster starts. Its methods raise ClusterError and OSError."""
+
+    file: SavedFile
+    trust: bool
+    data: Path
+    durable: bool = True
+    """Whether the cluster must survive a power cut."""
+    env: Env = field(default_factory=Env.real)
+    _progress: Progress = field(init=False)
+    _had_directory: bool = field(init=False)
+
+    def options(self, given: Mapping[str, Any], wish: Wish, progress: Progress) -> tuple[dict[str, Any], Wish]:
+        """The arguments of `cluster.shape`, and the release: the file's, where the user has given none."""
+        self._progress, self._had_directory = progress, self.env.disk.exists(self.data)
+        index, saved = self.file.index, self.file.index.settings
+        _require_new(self.data, self.env)
+        if given.get('storage'):
+            raise ClusterError('--from fills the built-in store; `kctl store move` moves the objects afterwards.')
+        if not self.trust:
+            left = (getattr(saved, name) if given.get(name) is None else 0 for name in ('nodes', 'simulated_nodes'))
+            consent.require(self.file, [*consent.of_sizes(self.file), *consent.of_nodes(*left)])
+        own = saved.model_dump() | {'image_sources': ','.join(saved.image_sources), 'without': ','.join(saved.without)}
+        own['machine_programs'] = saved.machine_programs if self.trust else 'refuse'
+        options = {**given, **{name: value for name, value in own.items() if given.get(name) is None}}
+        if options['pod_network'] == saved.pod_network == PRIVATE:
+            ranges = given['pod_range'] or str(index.ranges.pods), given['service_range'] or str(index.ranges.services)
+            with contextlib.suppress(ClusterError):  # this machine has such a network, so the cluster takes others
+                network.chosen(Layout(self.data), PRIVATE, *ranges)
+                options['pod_range'], options['service_range'] = ranges
+        try:
+            choice = index.choice.after(wish)
+        except BadSetting as e:
+            raise ClusterError(f'{e}.') from None
+        return options, Wish(choice.release, choice.feature_gates, choice.runtime_config)
+
+    @contextlib.contextmanager
+    def launched(
+        self, layout: Layout, env: Env, lock: int, say: Callable[[str], None], *, owner: int | None, movable: bool
+    ) -> Iterator[tuple[Layout, int]]:
+        """Create the cluster, and do as `launch.launched`. After the block, wait for its pods and Services."""
+        _require_new(layout.data, env)
+        with contextlib.ExitStack() as stack:
+            with _undone(layout, env, keep_directory=self._had_directory):
+                with claims.turn():  # the objects get the addresses, so no other cluster may take them meanwhile
+                    layout = places.choose(layout, env, movable=movable)
+                    stack.enter_context(claims.held(layout, env))
+                check_ports(layout, everyone(layout))
+                network.require_namespaces(layout)
+                began = self._progress.elapsed_s
+                ready = self._create(layout)
+            say(f'✓ {self.file.path}: {contents(self.file)}  {self._progress.elapsed_s - began:.1f} s')
+            with launch.launched(layout, env, lock, say, owner=owner, movable=False) as started:
+                stack.close()
+                yield started
+                asyncio.run(self._await_workloads(layout, ready))
+        for note in self._notes(layout):
+            print(f'! {note}', file=sys.stderr)
+
+    def _create(self, layout: Layout) -> set[str]:
+        file, env, stage = self.file, self.env, layout.data / 'run' / STAGE
+        store = Store(layout.volumes)
+        members = [layout.store_data(n) for n in range(1, layout.stores + 1)]
+        moves = {stage / path.name: path for path in (layout.data / 'images', *members)}
+        moves |= {store.root / STAGE / name: store.root / name for name in file.index.volumes}
+        for path in moves.values():
+            if env.disk.listdir(path):
+                raise ClusterError(f'{path} is in the way of the new cluster; move it, or name another directory.')
+        file.verify()
+        store_id, nodes = store.id() or file.index.store, names_of_nodes(layout)
+        inspector = None if self.trust else inspector_of(file, layout)
+
+        def fill() -> set[str]:
+            with imports.quickly():
+                from kubeling.cluster.archives.saved.members import create  # noqa: PLC0415 — a supervisor's forks would inherit it
+
+            return create(file, layout, (store_id, store.root), inspector=inspector, folder=stage, env=env)
+
+        with _emptied(stage, env), _emptied(store.root / STAGE, env):
+            env.disk.mkdir(stage / 'images')
+            consent.require_room(file, (stage, file.index.objects.room * (layout.stores + 1)))
+            with Files(file, store.root / STAGE, stage / 'images', nodes, env).unpacking(sync=self.durable):
+                ready = in_a_fork(fill)
+            if store_id:
+                store.open(store_id)
+            for unpacked, path in moves.items():
+                env.disk.rename(unpacked, path)
+            layout.save(env)
+        return ready
+
+    async def _await_workloads(self, layout: Layout, ready: set[str]) -> None:
+        """Wait until pods and Services are as ready as they were. The cluster is usable without, so this only warns."""
+        services = set(self.file.index.serving if layout.nodes and 'controllers' not in layout.without else ())
+
+        def pods_left(pods: list[Obj]) -> set[str]:
+            return {key_of(pod) for pod in pods if not (is_pod_ready(pod) or is_pod_finished(pod))} & ready
+
+        def services_left(slices: list[Obj]) -> set[str]:
+            return services - set(map(served_by, slices))
+
+        async with Client(load(layout.kubeconfig, self.env), self.env, user_agent='kctl') as client:
+            if not ready or await self._await(client, 'pods Ready again', PODS, pods_left):
+                await self._await(client, 'Services have their endpoints', ENDPOINTSLICES, services_left)
+
+    async def _await(
+        self, client: Client, what: str, resource: Resource, left: Callable[[list[Obj]], set[str]]
+    ) -> bool:
+        keys: list[str] = []
+
+        def done(found: list[Obj]) -> bool:
+            keys[:] = left(found)
+            return not keys
+
+        try:
+            await self._progress.wait(what, seen(client, resource, None, done), timeout_s=START_TIMEOUT_S)
+        except TimeoutError:
+            names = ', '.join([*map(shown, sorted(keys)[:NAMED_MAX]), *['…'] * (len(keys) > NAMED_MAX)])
+            print(f'! Not ready after {START_TIMEOUT_S:g} s: {names}. `kctl why` explains it.', file=sys.stderr)
+        return not keys
+
+    def _notes(self, layout: Layout) -> Iterator[str]:
+        index = self.file.index
+        if lost := [option for option in index.options if option not in machine_options(layout)]:
+            yield f'The saved cluster had {shown(" ".join(lost))}. Give such options again if its pods need them.'
+        if index.images and not ids_of_new_nodes():
+            yield 'The images of the file were left out, because this machine gives containers no namespaces.'
+        elif index.images and index.architecture != architecture():
+            yield f'The images of the file are for {index.architecture}, and this machine is {architecture()}.'
+
+
+def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:
+    return consent.Inspector(
+        file.index.choice, has_processes=True, is_private=layout.is_private,
+        allows_programs=layout.machine_programs == 'allow', has_namespaces=ids_of_new_nodes() is not None,
+    )  # fmt: skip
+
+
+def served_by(endpoint_slice: Obj) -> str:
+    """The key of the Service to which a controller's slice gives a ready endpoint; empty if it gives none."""
+    labels, endpoints = labels_of(endpoint_slice), endpoint_slice.get('endpoints') or ()
+    is_written = labels.get('endpointslice.kubernetes.io/managed-by', '').endswith('-controller.k8s.io')
+    if not (is_written and any(get_path(endpoint, 'conditions.ready') for endpoint in endpoints)):
+        return ''
+    return f'{namespace_of(endpoint_slice)}/{labels.get("kubernetes.io/service-name")}'
+
+
+def machine_options(layout: Layout) -> list[str]:
+    """The options that name a port, a path or a server. They do not follow a file."""
+    values = {
+        'publish': layout.published, 'mount': layout.mounts, 'devices': [d for d in layout.devices if '/' in d],
+        'registry-mirror': layout.registry_mirrors, 'insecure-registry': layout.insecure_registries,
+    }  # fmt: skip
+    return [f'--{option} {shown(value)}' for option, given in values.items() for value in given]
+
+
+def contents(file: SavedFile) -> str:
+    counts = {'volume': len(file.index.volumes), 'image': len({image.id for image in file.index.images})}
+    return 'the objects, ' + ' and '.join(f'{count} {noun}{"s" * (count != 1)}' for noun, count in counts.items())
+
+
+def _require_new(data: Path, env: Env) -> None:
+    if env.disk.exists(data / 'cluster.json'):
+        raise ClusterError(
+            f'--from makes a new cluster, and {data} holds one. Leave --from out to start that one, '
+            'or name another --data-dir, or run `kctl cluster delete` first.'
+        )
+
+
+@contextlib.contextmanager
+def _emptied(directory: Path, env: Env) -> Iterator[None]:
+    """An empty directory for the time of the block."""
+    remove_tree(directory)
+    env.disk.mkdir(directory)
+    try:
+        yield
+    finally:
+        remove_tree(directory)
+
+
+@contextlib.contextmanager
+def _undone(layout: Layout, env: Env, *, keep_directory: bool) -> Iterator[None]:
+    """If the block fails, remove what it has added to the data directory."""
+    data, run = layout.data, layout.data / 'run'
+    before = {*data.iterdir(), *run.iterdir()}
+    try:
+        yield
+    except BaseException:
+        release.forget(layout, env)
+        for path in sorted({*data.iterdir(), *run.iterdir()} - before, reverse=True):
+            remove_tree(path) if path.is_dir() else path.unlink()
+        with contextlib.suppress(OSError):  # it has other files
+            run.rmdir()
+            own = [gitignore.FILE, '.lock'] if gitignore.is_ours(env.disk, data) else ['.lock']
+            if env.disk.listdir(data) == own:
+                for name in own:
+                    (data / name).unlink()
+                if not keep_directory:
+                    data.rmdir()
+        raise

@@ -1,0 +1,73 @@
+"""What `--with` adds to envtest's API server. It runs in the server's process, and so ends with it."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+from kapi import addons, app
+from kapi.config import ApiConfig
+from kcontrol import manager
+from kcontrol.config import ControlConfig
+from kcore import tasks
+from kcore.contracts.private import CLUSTER_CIDR
+from kcore.env import Env
+from kcore.process import Ready
+from knode.fleet import simulator
+from knode.fleet.config import FleetConfig
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
+from kubeling.cluster.plan import MANAGER, SCHEDULER, SIMULATOR
+
+COLLECTORS = ('gc', 'namespace', 'pvcprotection', 'pvprotection', 'vacprotection')
+"""The controllers of `gc`. The last three remove finalizers that admission adds, and that would keep a namespace."""
+NODES, PODS_PER_NODE = 3, 250
+
+
+class Controllers:
+    """The controllers of a switch. envtest keeps the key of its authority, so they get their certificates from ours."""
+
+    def __init__(self, switch: str, api: ApiConfig, folder: Path, env: Env) -> None:
+        """Write their credentials to `folder`. Raises OSError."""
+        authority, trusted, pods = Authority(folder, env), folder / 'client-ca.crt', switch == 'pods'
+        env.disk.replace(trusted, env.disk.read(api.client_ca) + b'\n' + authority.certificate_pem, sync=False)
+
+        def credentials(leaf: Leaf) -> Path:
+            path, server = folder / f'{leaf.name}.kubeconfig', f'https://{api.listen}'
+            text = kubeconfig([server], env.disk.read(api.tls_cert), *authority.issue(leaf), leaf.user)
+            env.disk.replace(path, text, sync=False)
+            return path
+
+        changes: dict[str, Any] = {'client_ca': trusted}
+        if pods:  # the default StorageClass; the CRDs of the other add-ons would collide with a suite's own
+            changes |= {'addons': True, 'disable_addons': tuple(name for name in addons.names() if name != 'storage')}
+        self.api = api.model_copy(update=changes)
+        """The settings of the server, which now trusts them."""
+        control: dict[str, Any] = {
+            'kubeconfig': credentials(MANAGER), 'scheduler_kubeconfig': credentials(SCHEDULER), 'identity': 'envtest',
+            'controllers': COLLECTORS if switch == 'gc' else ('*',), 'scheduler': pods, 'cluster_cidr': CLUSTER_CIDR,
+            'cluster_signing_cert_file': authority.file, 'cluster_signing_key_file': folder / 'ca.key',
+        }  # fmt: skip
+        fleet: dict[str, Any] = {'kubeconfig': credentials(SIMULATOR), 'nodes': NODES, 'pods': PODS_PER_NODE}
+        self._manager, self._fleet = ControlConfig(**control), FleetConfig(**fleet) if pods else None
+
+    async def run_with_server(self, config: ApiConfig, env: Env, ready: Ready) -> None:
+        """Run until cancelled. The controllers stop first, because they need the server to give up their leases."""
+        serving = asyncio.Event()
+        server = tasks.start_detached('API server', app.run(config, env, serving.set))
+        clients = tasks.start_detached('controllers', self._run(serving, env, ready))
+        try:
+            await asyncio.wait((server, clients), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            try:
+                await tasks.stop(clients)
+            finally:
+                await tasks.stop(server)
+
+    async def _run(self, serving: asyncio.Event, env: Env, ready: Ready) -> None:
+        await serving.wait()
+        async with asyncio.TaskGroup() as group:
+            tasks.start_essential(group, 'manager', manager.run(self._manager, env, ready))
+            if self._fleet is not None:
+                tasks.start_essential(group, 'simulator', simulator.run(self._fleet, env, ready))

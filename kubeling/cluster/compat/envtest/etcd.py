@@ -1,0 +1,22 @@
+"""envtest's `etcd`: one member of the store. Its data outlive a restart of the API server."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kcore import process
+from kstore import server
+from kstore.config import StoreConfig
+from kubeling.cluster.compat.envtest.flags import Flags
+from kubeling.cluster.compat.nearest import Warn
+
+HARMLESS = ('advertise-client-urls', 'listen-peer-urls', 'unsafe-no-fsync')
+
+
+def main(flags: Flags, warn: Warn) -> int:
+    listen, *others = flags.addresses('listen-client-urls')
+    for address in others:
+        warn(f'--listen-client-urls: {address} is ignored: the store listens at one address')
+    settings: dict[str, Any] = {'listen': listen, 'data_dir': flags.one('data-dir')}
+    flags.warn_of_rest(HARMLESS, warn)
+    return process.main('etcd', server.run, StoreConfig(**settings))

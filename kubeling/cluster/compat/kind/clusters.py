@@ -1,0 +1,89 @@
+"""kind knows a cluster by its name alone. So each has a data directory of that name below the user's own."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import stat
+from pathlib import Path
+
+from kcore.env import Env
+from kubeling.cluster.directory import clusters, hints, removal
+from kubeling.cluster.lifecycle.down import down
+from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.files import user_folder
+
+NAME = re.compile(r'[a-z0-9]([-.a-z0-9]{0,47}[a-z0-9])?')
+"""With `-control-plane`, a name must fit into the label of a node."""
+
+
+def _home() -> Path:
+    return (user_folder('XDG_DATA_HOME', '.local/share') / 'kind').resolve()
+
+
+def data_of(name: str) -> Path:
+    """The data directory of a cluster, which need not exist. Raises ClusterError."""
+    if not NAME.fullmatch(name):
+        raise ClusterError(
+            f'{name!r} is not a valid cluster name: it may have 49 small letters, digits, dots and hyphens, and must '
+            'begin and end with a letter or digit.'
+        )
+    return _home() / name
+
+
+def exists(data: Path, env: Env) -> bool:
+    return env.disk.exists(data / removal.LAYOUT_FILE)
+
+
+def names(env: Env) -> list[str]:
+    return sorted(name for name in env.disk.listdir(_home()) if NAME.fullmatch(name) and exists(_home() / name, env))
+
+
+def find(name: str, env: Env) -> Layout:
+    """The cluster of a name. Raises ClusterError."""
+    if (layout := Layout.load(data_of(name), env)) is None:
+        raise ClusterError(f'no nodes found for cluster "{name}"')
+    return layout
+
+
+def why_stopped(layout: Layout, env: Env) -> str:
+    """A sentence that says how to start a cluster again, as after a reboot; empty if it runs."""
+    if clusters.of(layout, env):
+        return ''
+    return f'cluster "{layout.data.name}" is stopped; `{hints.cluster(layout, "up")}` starts it'
+
+
+def delete(data: Path, env: Env) -> None:
+    """Stop a cluster and delete its data, if there is one. Raises ClusterError."""
+    down(Layout.load_or_default(data, env), env, lambda _: None)
+    if env.disk.exists(data):
+        removal.remove(data, env)
+
+
+def export_logs(layout: Layout, folder: Path) -> None:
+    """Copy the logs of the components, and for each node those of its pods. Raises OSError."""
+    sources = {folder / 'components': layout.data / 'logs'}
+    for n in range(1, layout.nodes + 1):
+        sources[folder / layout.node_name(n) / 'pods'] = layout.data / f'node-{n}' / 'log' / 'pods'
+    for target, source in sources.items():
+        target.mkdir(parents=True, exist_ok=True)
+        for parent, _, files, parent_fd in os.fwalk(source) if source.is_dir() else ():
+            (below := target / os.path.relpath(parent, source)).mkdir(exist_ok=True)
+            for file in files:
+                _copy(file, parent_fd, below / file)
+
+
+def _copy(name: str, folder_fd: int, target: Path) -> None:
+    """Copy a regular file. A pod that mounts /var/log may have put a link or a pipe there."""
+    with contextlib.suppress(FileNotFoundError):  # rotated meanwhile
+        if stat.S_ISREG(os.stat(name, dir_fd=folder_fd, follow_symlinks=False).st_mode):
+            flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+            draft = target.with_name('.kubeling-draft')  # the target may be of an earlier export
+            try:
+                with os.fdopen(os.open(name, flags, dir_fd=folder_fd), 'rb') as source, draft.open('wb') as copy:
+                    shutil.copyfileobj(source, copy)
+                draft.replace(target)
+            finally:
+                draft.unlink(missing_ok=True)

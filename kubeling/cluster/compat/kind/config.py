@@ -1,0 +1,98 @@
+"""kind's configuration file, `kind.x-k8s.io/v1alpha4`. Like kind, it refuses unknown fields."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
+from pydantic.alias_generators import to_camel
+
+from kcore import goyaml
+from kubeling.cluster.settings.layout import NODES_MAX, ClusterError
+
+BYTES_MAX = goyaml.SETTINGS_BYTES_MAX
+CONTROL_PLANE = 'control-plane'
+_Text = Annotated[str, BeforeValidator(lambda given: '' if given is None else given)]
+
+
+class _Part(BaseModel):
+    model_config = ConfigDict(alias_generator=to_camel, extra='forbid', frozen=True, defer_build=True)
+
+    @model_validator(mode='before')
+    @classmethod
+    def _without_empty_values(cls, given: Any) -> Any:
+        """kind takes an empty value for the default."""
+        if not isinstance(given, dict):
+            return given
+        return {key: value for key, value in given.items() if value not in (None, '')}
+
+
+class Mount(_Part):
+    host_path: str = Field(min_length=1)
+    container_path: str
+    read_only: bool = False
+    selinux_relabel: bool = False
+    propagation: Literal['None', 'HostToContainer', 'Bidirectional'] = 'None'
+
+
+class PortMapping(_Part):
+    container_port: int = Field(ge=1, le=65535)
+    host_port: int = Field(default=0, ge=-1, le=65535)
+    listen_address: str = ''
+    protocol: Annotated[Literal['TCP', 'UDP', 'SCTP'], BeforeValidator(lambda v: str(v).upper())] = 'TCP'
+
+
+class _Patched(_Part):
+    kubeadm_config_patches: list[str] = []
+    kubeadm_json_patches: list[Any] = Field(default=[], alias='kubeadmConfigPatchesJSON6902')
+
+
+class Node(_Patched):
+    role: Literal['control-plane', 'worker'] = 'control-plane'
+    image: str = ''
+    labels: dict[str, _Text] = {}
+    extra_mounts: list[Mount] = []
+    extra_port_mappings: list[PortMapping] = []
+
+
+class Networking(_Part):
+    ip_family: Literal['ipv4', 'ipv6', 'dual'] = 'ipv4'
+    api_server_port: int = Field(default=0, ge=-1, le=65535)
+    api_server_address: str = '127.0.0.1'
+    pod_subnet: str = ''
+    service_subnet: str = ''
+    disable_default_cni: bool = Field(default=False, alias='disableDefaultCNI')
+    kube_proxy_mode: Literal['iptables', 'ipvs', 'nftables', 'none'] = 'iptables'
+    dns_search: list[str] | None = None
+
+
+class Config(_Patched):
+    kind: Literal['Cluster']
+    api_version: Literal['kind.x-k8s.io/v1alpha4']
+    name: str = ''
+    nodes: list[Node] = Field(default=[], max_length=NODES_MAX)
+    networking: Networking = Field(default_factory=Networking)
+    feature_gates: dict[str, bool] = {}
+    runtime_config: dict[str, _Text] = {}
+    containerd_config_patches: list[str] = []
+    containerd_json_patches: list[str] = Field(default=[], alias='containerdConfigPatchesJSON6902')
+
+
+DEFAULT = b'{"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}'
+
+
+def parse(text: bytes, source: str) -> Config:
+    """Read a configuration. Raises ClusterError that names the source and the field."""
+    try:
+        document = goyaml.load_settings(text, as_text=True)  # as in kind, a label `on: 1.10` stays as it is written
+    except goyaml.ERRORS as e:
+        raise ClusterError(f'{goyaml.complaint(e, source)}.') from None
+    if not isinstance(document, dict):
+        raise ClusterError(f'{source} is no configuration of kind; that begins with `kind: Cluster`.')
+    try:
+        return Config.model_validate(document)
+    except ValidationError as e:
+        first = e.errors(include_input=False)[0]
+        field = ''.join(f'[{part}]' if isinstance(part, int) else f'.{part}' for part in first['loc']).lstrip('.')
+        why = {'extra_forbidden': 'kind has no such field', 'model_type': 'Input should be a map'}.get(first['type'])
+        raise ClusterError(f'{source}: {field}: {why or first["msg"]}.') from None

@@ -1,0 +1,107 @@
+"""`kind create cluster`: start a local cluster as planned, and give its nodes their labels and taints."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from kclient.api import Client
+from kclient.errors import Conflict
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kcore.features.choice import Wish
+from kcore.meta.gvk import NODES, SERVICEACCOUNTS
+from kcore.tasks import causes
+from knode.node.linux import userns
+from kubeling.cluster import release
+from kubeling.cluster.compat.kind import clusters, mounts
+from kubeling.cluster.compat.kind.plan import ROLE, NodePlan, Plan
+from kubeling.cluster.compat.nearest import Warn
+from kubeling.cluster.directory import lock, removal
+from kubeling.cluster.lifecycle import cluster, launch
+from kubeling.cluster.lifecycle.up import up
+from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.reports.waiting import Watcher
+from kubeling.cluster.settings.layout import LOOPBACK, PRIVATE, ClusterError, Layout
+
+TAINT = {'key': ROLE, 'effect': 'NoSchedule'}
+FIELDS = {
+    '--publish': 'extraPortMappings', '--mount': 'extraMounts', '--port-base': 'networking.apiServerPort',
+    '--cluster-cidr': 'networking.podSubnet', '--service-cidr': 'networking.serviceSubnet',
+}  # fmt: skip
+"""The fields of kind's configuration, by the options of `kctl cluster up` that errors name."""
+
+
+def options_of(plan: Plan, warn: Warn) -> dict[str, Any]:
+    """The options of the cluster on this machine, which may be unable to give it private addresses."""
+    options = plan.options | {'stores': 1, 'nodes': len(plan.nodes), 'node_names': tuple(n.name for n in plan.nodes)}
+    if userns.available() is not None:
+        for source in mounts.missing_sources(options['mounts']):
+            trap = '; variables are not expanded' if '$' in source else ''
+            warn(f'extraMounts: {source} does not exist, and is created as an empty directory{trap}')
+        return options | {'pod_network': PRIVATE}
+    if options['mounts']:
+        raise ClusterError('extraMounts need user namespaces, which this machine refuses; see `kctl help install`.')
+    warn('this machine refuses user namespaces, so pods get loopback addresses; see `kctl help install`')
+    return options | {'pod_network': LOOPBACK, 'pod_range': None, 'service_range': None}
+
+
+def create(
+    data: Path, plan: Plan, options: Mapping[str, Any], wish: Wish, env: Env, *, progress: Progress, retain: bool
+) -> Layout:
+    """Create a cluster and wait until it takes pods. One that fails is deleted, unless it is to be retained.
+
+    Raises ClusterError, OSError.
+    """
+    with lock.exclusive(Layout(data), env, progress.say) as held, contextlib.ExitStack() as cleanup:
+        if clusters.exists(data, env):
+            raise ClusterError(f'node(s) already exist for a cluster with the name "{data.name}"')
+        if not retain:
+            cleanup.callback(removal.remove, data, env)
+        with _in_kinds_words(retain=retain):
+            for source in mounts.missing_sources(options['mounts']):
+                os.makedirs(source, exist_ok=True)
+            layout = cluster.shape(data, env, **options)
+            release.leave(layout, wish, env, new=True)
+            movable = options['port_base'] is None
+            with launch.launched(layout, env, held, progress.say, owner=None, movable=movable) as (layout, reports):
+                asyncio.run(_finish(layout, plan, reports, env, progress))
+        cleanup.pop_all()
+    return layout
+
+
+@contextlib.contextmanager
+def _in_kinds_words(*, retain: bool) -> Iterator[None]:
+    try:
+        yield
+    except* ClusterError as e:
+        text = re.sub(r", or [\w ]+ with --\w+ ''", '', str(causes(e)[0]))
+        text = re.sub('|'.join(FIELDS), lambda option: FIELDS[option[0]], text)
+        raise ClusterError(text if retain else re.sub(r'; see /.*', '; --retain keeps the logs.', text)) from e
+
+
+async def _finish(layout: Layout, plan: Plan, reports: int, env: Env, progress: Progress) -> None:
+    await up(layout, reports, env, progress)
+    async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
+        for node in plan.nodes:
+            while not await _mark(client, node):
+                pass
+        await Watcher(client, progress).until('the default ServiceAccount', SERVICEACCOUNTS, bool, namespace='default')
+
+
+async def _mark(client: Client, node: NodePlan) -> bool:
+    """Label and taint a node; its agent may not give it a role. False if another writer came between."""
+    found = await client.get(NODES, node.name)
+    found['metadata']['labels'] |= node.labels
+    if node.is_tainted:
+        found['spec']['taints'] = [*found['spec'].get('taints', ()), TAINT]
+    try:
+        await client.update(NODES, found)
+    except Conflict:
+        return False
+    return True

@@ -1,0 +1,149 @@
+"""The supervisors that run on this machine, found by their claims and by the pid files that they hold open.
+
+The kernel reports the current path of an open file, so a cluster is found even after its directory has moved.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import psutil
+
+from kcore.env import Env
+from kubeling.cluster.directory.claims import Claim, claim_of, claims
+from kubeling.cluster.directory.processes import STOPPING, identity, running
+from kubeling.cluster.settings.layout import Layout
+
+SUPERVISOR = 'supervisor'
+_POST = re.compile(r'(?P<data>.*)/run/(?P<name>supervisor|server-\d+)\.pid(?P<gone> \(deleted\))?')
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """A running supervisor."""
+
+    name: str
+    """The supervisor's name: `supervisor`, or `server-1` … for a single machine."""
+    process: psutil.Process
+    data: Path
+    deleted: bool
+    """Whether its pid file has been deleted, and probably its directory too."""
+    claim: Claim
+    moved: bool = False
+    """Whether `data` differs from the path with which it was started."""
+
+    def layout(self, env: Env) -> Layout:
+        """The cluster's layout from its directory, or as much of it as the claim tells."""
+        return replace(Layout.load_or_default(self.data, env), port_base=self.claim.port_base)
+
+    def is_ending(self, env: Env) -> bool:
+        """Whether it stops, or will stop as soon as it notices that its directory is no longer in its place."""
+        if self.deleted or self.moved:
+            place = Path(self.claim.data) if self.moved else self.data
+            if not env.disk.exists(place / 'cluster.json'):
+                return True
+        try:
+            return self.process.name() == STOPPING
+        except psutil.NoSuchProcess:
+            return True
+
+
+@contextlib.contextmanager
+def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
+    """Hold the pid file `name` of this process."""
+    path = layout.pid_file(name)
+    env.disk.replace(path, identity(os.getpid()))
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        yield
+    finally:
+        if running(layout, name, env) == psutil.Process():
+            env.disk.remove(path)
+        os.close(fd)
+
+
+def everywhere(env: Env) -> list[Running]:
+    """All supervisors on this machine whose processes this user may inspect."""
+    found = []
+    for claim in claims(env):
+        with contextlib.suppress(psutil.Error, OSError):
+            held = set(_held(claim.pid))
+            if f'socket:[{claim.inode}]' in held:  # else its children hold the claim, and the number may be another's
+                found.append(_running(claim, held))
+    return found
+
+
+def _held(pid: int) -> Iterator[str]:
+    """What the descriptors of a process lead to. Raises OSError."""
+    descriptors = Path(f'/proc/{pid}/fd')
+    for number in os.listdir(descriptors):
+        with contextlib.suppress(FileNotFoundError):
+            yield os.readlink(descriptors / number)
+
+
+def _running(claim: Claim, held: set[str]) -> Running:
+    """Describe the supervisor that has a claim. One of the first release holds no pid file open."""
+    post = next(filter(None, map(_POST.fullmatch, held)), None)
+    process = psutil.Process(claim.pid)
+    if post is None:
+        return Running(SUPERVISOR, process, Path(claim.data), False, claim)
+    data = Path(post['data'])
+    moved = claim_of(Layout(data)).cluster != claim.cluster
+    return Running(post['name'], process, data, bool(post['gone']), claim, moved)
+
+
+def of(layout: Layout, env: Env) -> dict[str, psutil.Process]:
+    """The supervisors of a data directory by name: `supervisor`, or `server-1` … for single machines."""
+    found = {}
+    for file in env.disk.listdir(layout.data / 'run'):
+        name = file.removesuffix('.pid')
+        if (name == SUPERVISOR or name.startswith('server-')) and (process := running(layout, name, env)) is not None:
+            found[name] = process
+    mine = claim_of(layout).cluster
+    for one in everywhere(env):
+        is_reserving = one.process.pid == os.getpid()  # as `up --from` does before it starts the supervisor
+        if not is_reserving and (one.data == layout.data or (one.claim.cluster == mine and one.deleted)):
+            found.setdefault(one.name, one.process)
+    return found
+
+
+def ending(layout: Layout, env: Env) -> list[psutil.Process]:
+    """The supervisors that are about to end, of local clusters that were started in this directory or moved here."""
+    mine = claim_of(layout).cluster
+    here = (one for one in everywhere(env) if one.data == layout.data or one.claim.cluster == mine)
+    return [one.process for one in here if one.is_ending(env) and not one.layout(env).has_peers]
+
+
+def data_of(kubeconfigs: Sequence[Path], context: str | None, env: Env) -> Path | None:
+    """The data directory of a context's cluster; None if it is not on this machine, or the context cannot be read.
+
+    It holds the kubeconfig, or the authority's file that a merged entry names. A copy leads to a running cluster.
+    """
+    from kclient.errors import ConfigError  # noqa: PLC0415 — most commands find their directory without YAML
+    from kclient.kubefile import KubeFiles  # noqa: PLC0415
+
+    try:
+        files = KubeFiles(kubeconfigs, env)
+        cluster = files.entry(
+            'clusters', files.entry('contexts', context or files.current_context).body.get('cluster', '')
+        )
+        authority = files.data(cluster, 'certificate-authority')
+    except ConfigError:
+        return None
+    authority_file = cluster.file.parent / str(cluster.body.get('certificate-authority'))
+    serving = (one.data for one in everywhere(env) if cluster.body.get('server') in one.layout(env).api_urls())
+    for data in itertools.chain((cluster.file.resolve().parent, authority_file.resolve().parent.parent), serving):
+        with contextlib.suppress(OSError):
+            if (
+                authority
+                and authority in env.disk.read(data / 'pki' / 'ca.crt')
+                and env.disk.exists(data / 'cluster.json')
+            ):
+                return data
+    return None

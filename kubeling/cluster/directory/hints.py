@@ -1,0 +1,58 @@
+"""Suggests next commands in the form that works in the user's shell."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+from kubeling.cluster.settings.layout import Layout
+
+HELLO = """  {kubectl} scale deployment hello --replicas=5
+  {kubectl} logs -f deploy/hello
+"""
+CURL = "  curl http://$({kubectl} get pod -l app=hello -o jsonpath='{{.items[0].status.podIP}}'):8080\n"
+FOR_CHARTS = (
+    'Pods have loopback addresses and share the ports and files of this machine. '
+    'For public charts, create a cluster with --pod-network private.'
+)
+
+
+def kctl() -> str:
+    """How the user can call this program: by its name if that finds it, else by its path."""
+    beside, found = Path(sys.executable).parent / 'kctl', shutil.which('kctl')
+    if found is not None and Path(found).resolve() == beside.resolve():
+        return 'kctl'
+    return str(shown(beside, '.')) if beside.exists() else f'{sys.executable} -m kctl'
+
+
+def shown(path: Path, here: str = '$PWD') -> Path:
+    """A path as the person would type it."""
+    now = Path(os.getcwd())
+    return Path(here) / path.relative_to(now) if path.is_relative_to(now) else path
+
+
+def cluster(layout: Layout, verb: str) -> str:
+    """The command that does `verb` with this cluster."""
+    return f'{kctl()} cluster {verb}{_where(layout)}'
+
+
+def _where(layout: Layout) -> str:
+    return '' if layout.data == Path(os.getcwd()) / '.kubeling' else f' --data-dir {shlex.quote(str(layout.data))}'
+
+
+def what_to_try(layout: Layout, *, hello: bool) -> str:
+    kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
+    more = HELLO.format(kubectl=kubectl) if hello else f'  {cluster(layout, "up --example hello")}\n'
+    if layout.is_private and layout.nodes:
+        inside = '-- curl http://hello' if hello else "   # a shell in the cluster's network"
+        more += f'  {kctl()} shell{_where(layout)} {inside}\n'
+    elif hello:
+        more += CURL.format(kubectl=kubectl)
+    return f"""
+  export KUBECONFIG={shown(layout.kubeconfig)}
+  {kubectl} get nodes,pods -o wide
+{more}  {cluster(layout, 'down')}    # stops everything; the data stay
+"""

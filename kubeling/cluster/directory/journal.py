@@ -1,0 +1,93 @@
+"""`backups.json` in a data directory: how the last backup went, and which files the schedule has made."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass, field, fields
+from datetime import datetime
+from pathlib import Path
+from typing import TypedDict
+
+from kcore.env import Env
+from kcore.statefile import Damaged, read_state, write_state
+from kubeling.cluster.settings.layout import Layout
+
+FILE = 'backups.json'
+
+
+class Made(TypedDict):
+    path: str
+    id: str
+    """The backup's identity, which distinguishes it from another file that got its name later."""
+    complete: bool
+    """Whether the backup has all volumes, and none of them is torn."""
+
+
+@dataclass(slots=True)
+class Journal:
+    succeeded: str = ''
+    """When the last complete backup was made, in ISO 8601."""
+    file: str = ''
+    """The file of the last complete backup."""
+    attempted: str = ''
+    """When the last scheduled backup began."""
+    running: bool = False
+    error: str = ''
+    """What went wrong with the last scheduled backup."""
+    made: list[Made] = field(default_factory=list)
+    """The scheduled backups in the order of their creation, which a wrong clock cannot disturb."""
+
+    @staticmethod
+    def load(layout: Layout, env: Env) -> Journal:
+        try:
+            state = read_state(env.disk, layout.data / FILE)
+        except FileNotFoundError:
+            return Journal()
+        except Damaged as e:
+            return Journal(error=f'{e}. The next backup replaces it; delete the earlier backups by hand')
+        journal = Journal(**{f.name: state[f.name] for f in fields(Journal) if f.name in state})
+        if journal.running:
+            with contextlib.suppress(BlockingIOError), run_lock(layout, fcntl.LOCK_SH | fcntl.LOCK_NB):
+                journal.running, journal.error = False, f'the one that began at {journal.attempted} was interrupted'
+        return journal
+
+    def succeed(self, file: Path, env: Env) -> None:
+        self.succeeded, self.file = env.clock.wall().isoformat(timespec='seconds'), str(file.absolute())
+
+    def summary(self, now: datetime) -> str:
+        """One line for people; empty if there is nothing to say."""
+        sentences = []
+        if self.succeeded:
+            hours = (now - datetime.fromisoformat(self.succeeded)).total_seconds() / 3600
+            age = f'{hours:.1f} hours old' if hours >= 0 else f'dated {self.succeeded}, in the future'
+            sentences.append(f'The last complete backup is {age}: {self.file}.')
+        if self.error:
+            sentences.append(f'The last scheduled backup failed: {self.error}.')
+        return ' '.join(sentences)
+
+
+@contextlib.contextmanager
+def changed(layout: Layout, env: Env) -> Iterator[Journal]:
+    """Read, change and write the journal, one process at a time. Raises OSError."""
+    with locked(layout.data, os.O_RDONLY, fcntl.LOCK_EX):
+        yield (journal := Journal.load(layout, env))
+        write_state(env.disk, layout.data / FILE, asdict(journal))
+
+
+def run_lock(layout: Layout, how: int) -> contextlib.AbstractContextManager[int]:
+    """The lock that a scheduled backup holds while it runs."""
+    (layout.data / 'run').mkdir(0o700, exist_ok=True)
+    return locked(layout.data / 'run' / 'backup.lock', os.O_RDWR | os.O_CREAT, how)
+
+
+@contextlib.contextmanager
+def locked(path: Path, flags: int, how: int) -> Iterator[int]:
+    fd = os.open(path, flags, 0o600)
+    try:
+        fcntl.flock(fd, how)
+        yield fd
+    finally:
+        os.close(fd)

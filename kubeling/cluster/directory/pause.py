@@ -1,0 +1,49 @@
+"""Keep the API servers of a data directory stopped while its store is exchanged.
+
+The request is a lock on a file, so it also ends when the requesting process is killed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import signal
+from collections.abc import AsyncIterator
+
+from kcore.env import Env
+from kubeling.cluster.directory import clusters
+from kubeling.cluster.directory.processes import running
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import ClusterError, Layout, Role
+
+FILE = 'run/pause'
+ROLES: tuple[Role, ...] = ('coordinator', 'api')
+"""The clients of the store."""
+POLL_S = 0.05
+STOP_S = 60.0
+
+
+def is_requested(layout: Layout) -> bool:
+    try:
+        with (layout.data / FILE).open('rb') as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as e:
+        return isinstance(e, BlockingIOError)
+    return False
+
+
+@contextlib.asynccontextmanager
+async def held(layout: Layout, env: Env) -> AsyncIterator[None]:
+    """Keep the API servers stopped during the block. Raises ClusterError."""
+    env.disk.mkdir((layout.data / FILE).parent)
+    with (layout.data / FILE).open('wb') as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        for supervisor in clusters.of(layout, env).values():
+            supervisor.send_signal(signal.SIGCHLD)  # only wakes it
+        deadline = env.clock.monotonic() + STOP_S
+        while any(running(layout, c.name, env) for c in everyone(layout) if c.role in ROLES):
+            if env.clock.monotonic() > deadline:
+                raise ClusterError(f'the API server did not stop within {STOP_S:g} s; stop the cluster and try again.')
+            await asyncio.sleep(POLL_S)
+        yield

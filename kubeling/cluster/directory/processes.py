@@ -1,0 +1,143 @@
+"""Process identity, and the state that a new process inherits from its parent."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import pickle
+import select
+import signal
+import traceback
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any, TypeVar, cast
+
+import orjson
+import psutil
+
+from kcore.env import Env
+from knode.node.linux.host import read_file, start_ticks
+from kubeling.cluster.settings.layout import ClusterError, Layout
+
+T = TypeVar('T')
+PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
+POLL_S = 0.01
+"""The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
+STOPPING = 'stopping'
+"""The name of a supervisor's process once it has begun to stop. A name needs neither the data directory nor a disk."""
+
+
+def identity(pid: int) -> bytes:
+    """The content of a process's pid file.
+
+    Clock ticks since boot tell it from a later process with its number, whatever the clock does. `created` is for
+    readers of the first release.
+    """
+    return orjson.dumps({'pid': pid, 'created': psutil.Process(pid).create_time(), 'ticks': start_ticks(pid)})
+
+
+def running(layout: Layout, component: str, env: Env) -> psutil.Process | None:
+    """The live process that a pid file names."""
+    try:
+        known = orjson.loads(env.disk.read(layout.pid_file(component)))
+        found = psutil.Process(known['pid'])
+        return found if _is(found, known) else None
+    except (FileNotFoundError, ValueError, KeyError, TypeError, psutil.Error):
+        return None
+
+
+def _is(process: psutil.Process, known: dict[str, Any]) -> bool:
+    if 'ticks' in known:
+        return known['ticks'] != 0 and start_ticks(process.pid) == int(known['ticks'])
+    return abs(process.create_time() - float(known['created'])) < 1.0 and process.status() != psutil.STATUS_ZOMBIE
+
+
+def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psutil.Process]:
+    """Wait for the processes to end; returns those that still run after `timeout_s`.
+
+    A zombie has ended. `psutil.wait_procs` would wait for it, and PID 1 of a CI container reaps late or never.
+    """
+    clock = Env.real().clock
+    deadline, left = clock.monotonic() + timeout_s, []
+    for process in processes:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            while process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1):
+                if clock.monotonic() >= deadline:
+                    left.append(process)
+                    break
+                select.select([], [], [], POLL_S)
+    return left
+
+
+def in_a_fork(work: Callable[[], T]) -> T:
+    """Return or raise what `work` does. It runs in a child, so this process keeps nothing that it imports or reads."""
+    reading, writing = os.pipe2(os.O_CLOEXEC)
+    parent = os.getpid()
+    if not (child := os.fork()):
+        try:
+            die_with_parent(parent)
+            outcome: tuple[T | None, Exception | None]
+            try:
+                outcome = work(), None
+            except Exception as e:
+                e.add_note(traceback.format_exc())  # a pickle has no traceback
+                outcome = None, e
+            with os.fdopen(writing, 'wb') as pipe:
+                pickle.dump(outcome, pipe)
+        finally:
+            os._exit(0)
+    os.close(writing)
+    try:
+        with os.fdopen(reading, 'rb') as pipe:
+            answer = pipe.read()
+    except BaseException:  # the caller may remove what the child still writes
+        os.kill(child, signal.SIGTERM)
+        raise
+    finally:
+        os.waitpid(child, 0)
+    if not answer:
+        raise ClusterError('a process of this command was killed; run the command again.')
+    result, error = pickle.loads(answer)  # noqa: S301 — from our own fork
+    if error is not None:
+        raise error
+    return cast('T', result)
+
+
+def redirect(log: Path) -> None:
+    """Redirect standard input to /dev/null, and append output and errors to a file."""
+    while (null := os.open(os.devnull, os.O_RDWR)) <= 2:  # the person's shell may have closed some of the three
+        pass
+    os.dup2(null, 0)
+    os.close(null)
+    fd = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    os.dup2(fd, 1)
+    os.dup2(fd, 2)
+    os.close(fd)
+
+
+def die_with_parent(parent: int) -> None:
+    """Ask the kernel for SIGTERM when the parent dies (Linux; elsewhere `down` finds the orphan by its pid file)."""
+    _prctl(PR_SET_PDEATHSIG, ctypes.c_int(signal.SIGTERM))
+    if os.getppid() != parent:  # it died before the kernel was asked
+        os._exit(1)
+
+
+def name_oneself(name: str) -> None:
+    """Set the name that `top` shows of this process."""
+    _prctl(PR_SET_NAME, ctypes.c_char_p(name.encode()))
+
+
+def call_oneself(name: str, data: Path) -> None:
+    """Set what `ps`, `top` and `pgrep -f` show of this process. A fork would keep its parent's command line."""
+    name_oneself(name)
+    with contextlib.suppress(OSError, ValueError):
+        first, end = map(int, read_file('/proc/self/stat').rpartition(b')')[2].split()[45:47])
+        title = os.fsencode(f'{name} --data-dir {data}')[: end - first - 1]
+        ctypes.memmove(first, title.ljust(end - first, b'\0'), end - first)
+
+
+def _prctl(option: int, argument: ctypes.c_char_p | ctypes.c_int) -> None:
+    """Call prctl(2). On systems without it, nothing that matters is lost."""
+    with contextlib.suppress(OSError, AttributeError):
+        ctypes.CDLL(None, use_errno=True).prctl(option, argument)

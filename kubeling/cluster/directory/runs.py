@@ -1,0 +1,79 @@
+"""Records each start, readiness and end of a component, for `--component-pods`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from kcore.contracts.components import SUFFIX, Run, Runs
+from kcore.env import Env
+from kcore.meta.times import format_time
+from kubeling.cluster.settings.components import ENTRIES, Component
+from kubeling.cluster.settings.layout import Layout, Role
+
+NAMES: dict[Role, str] = {
+    'store': 'kstore', 'api': 'kube-apiserver', 'manager': 'kube-controller-manager', 'node': 'knode',
+    'simulator': 'node-simulator', 'coordinator': 'coordinator', 'registry': 'registry',
+}  # fmt: skip
+"""The label `component` of each role: kubeadm's, where Kubernetes has the same part."""
+LOST = 255
+"""The exit code of a process whose end no supervisor has seen, as containerd has it after a reboot."""
+
+
+class Recorder:
+    """An agent shows itself, and the supervisor's first agent also shows the other components."""
+
+    def __init__(
+        self, layout: Layout, components: Sequence[Component], env: Env, failed: Callable[[str, str], None]
+    ) -> None:
+        """failed: gets a component's name and why its record was not written."""
+        self._layout, self._env, self._failed = layout, env, failed
+        nodes = [c.number for c in components if c.role == 'node' and layout.component_pods]
+        self._first = min(nodes, default=0)
+        wanted = {self._path(c) for c in components}
+        for folder in map(layout.runs, nodes):
+            env.disk.mkdir(folder)
+            for path in {folder / name for name in env.disk.listdir(folder)} - wanted:
+                env.disk.remove(path)
+
+    def starting(self, component: Component) -> None:
+        if not self._first:
+            return
+        log, title = self._layout.log(component.name), NAMES[component.role]
+        run = Run(self._now(), 0, 0)
+        with contextlib.suppress(FileNotFoundError):
+            found = log.stat()
+            run.log_inode, run.log_offset = found.st_ino, found.st_size
+        name = title if component.number == 1 or component.role == 'node' else f'{title}-{component.number}'
+        runs = Runs(name, title, ENTRIES[component.role].package, str(log), 0, run)
+        if before := Runs.load(self._env.disk, self._path(component)):
+            runs.restarts, runs.previous = before.restarts + 1, before.latest
+            if not before.latest.finished:
+                before.latest.finished, before.latest.exit_code = run.started, LOST
+        self._save(component, runs)
+
+    def ready(self, component: Component) -> None:
+        if self._first and (runs := Runs.load(self._env.disk, self._path(component))):
+            runs.latest.ready = self._now()
+            self._save(component, runs)
+
+    def ended(self, component: Component, code: int) -> None:
+        """code: the exit code, or a negated signal."""
+        if self._first and (runs := Runs.load(self._env.disk, self._path(component))):
+            runs.latest.finished, runs.latest.exit_code = self._now(), code if code >= 0 else 128 - code
+            self._save(component, runs)
+
+    def _save(self, component: Component, runs: Runs) -> None:
+        try:
+            runs.save(self._env.disk, self._path(component))
+        except OSError as e:
+            self._failed(component.name, str(e))
+
+    def _path(self, component: Component) -> Path:
+        return self._layout.runs(component.number if component.role == 'node' else self._first) / (
+            component.name + SUFFIX
+        )
+
+    def _now(self) -> str:
+        return format_time(self._env.clock.wall())

@@ -1,0 +1,1 @@
+"""What a user does with a cluster: create, start, change, repair and stop it."""

@@ -1,0 +1,109 @@
+"""`kctl upgrade --kubernetes-version`: check a running cluster against another release, and move it there."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+
+import aiohttp
+import orjson
+
+from kclient.api import Client
+from kclient.errors import ClientError
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kcore.features.choice import CHECK_PATH, PATH, Choice, Wish, parse
+from kcore.meta.gvk import NODES
+from kcore.meta.objects import Obj, condition_is, get_path, name_of
+from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.text.columns import aligned
+
+CHECK_S, MOVE_S, NODES_S = 120.0, 120.0, 60.0
+POLL_S = 0.2
+
+
+class Mover:
+    """Talks to each API server, because each knows only its own clients."""
+
+    def __init__(self, layout: Layout, urls: Sequence[str], env: Env) -> None:
+        config = load(layout.kubeconfig, env)
+        self._env = env
+        self._clients = [Client(replace(config, servers=(url,)), env, user_agent='kctl') for url in urls]
+
+    async def aclose(self) -> None:
+        for client in self._clients:
+            await client.close()
+
+    async def check(self, wish: Wish) -> bool:
+        """Print what the wish would deprecate or refuse. Returns whether it refuses nothing. Raises ClusterError."""
+        reports = [await _call(client, 'POST', CHECK_PATH, wish) for client in self._clients]
+        before, after = (parse(Choice, reports[0][end]) for end in ('from', 'to'))
+        rows = dict.fromkeys(_row(finding) for report in reports for finding in report['findings'])
+        print(f'The cluster serves {before}.')
+        if rows:
+            print(f'With {after}:', aligned([('VERDICT', 'OBJECT OR USER', 'CLIENTS', 'REASON'), *rows]), sep='\n')
+        else:
+            print(f'No object and no recent client uses what is deprecated or refused in {after}.')
+        if more := reports[0]['total'] - len(reports[0]['findings']):
+            print(f'{more} more are not shown.')
+        return all(row[0] != 'refused' for row in rows)
+
+    async def move(self, wish: Wish, *, force: bool) -> None:
+        """Fulfil the wish, and wait for the API servers and the nodes. Raises ClusterError."""
+        if not force and not await self.check(wish):
+            raise ClusterError('nothing has changed. Mend what is refused, or add --force: stored objects stay.')
+        choice = parse(Choice, await _call(self._clients[0], 'PUT', PATH, wish))
+        try:
+            async with asyncio.timeout(MOVE_S):
+                for client in self._clients:
+                    await self._until_served(client, choice)
+        except TimeoutError:
+            raise ClusterError(f'the API server at {client.server} does not serve {choice} yet; see its log.') from None
+        print(f'✓ the cluster serves {choice}')
+        deadline = self._env.clock.monotonic() + NODES_S
+        while (late := await self._late_nodes(choice)) and self._env.clock.monotonic() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)
+        if late:
+            print(f'! {len(late)} nodes still report another release, such as {late[0]}.')
+
+    async def _until_served(self, client: Client, choice: Choice) -> None:
+        while True:
+            with contextlib.suppress(ClusterError, ClientError, aiohttp.ClientError):
+                if parse(Choice, await _call(client, 'GET', PATH)) == choice:
+                    return
+            await asyncio.sleep(POLL_S)
+
+    async def _late_nodes(self, choice: Choice) -> list[str]:
+        nodes = (node for node in (await self._clients[0].list(NODES)).items if condition_is(node, 'Ready'))
+        versions = {name_of(node): get_path(node, 'status.nodeInfo.kubeletVersion') or '' for node in nodes}
+        return [
+            n for n, text in versions.items() if '-kubeling.' in text and not text.startswith(f'v{choice.release}.')
+        ]
+
+
+async def run(layout: Layout, urls: Sequence[str], wish: Wish, env: Env, *, check: bool, force: bool) -> None:
+    """Check or move the cluster with these API servers. Raises ClusterError, also if the check finds a refusal."""
+    async with contextlib.aclosing(Mover(layout, urls, env)) as mover:
+        if not check:
+            await mover.move(wish, force=force)
+        elif not await mover.check(wish):
+            raise ClusterError('the cluster uses what the new release refuses.')
+
+
+async def _call(client: Client, method: str, path: str, wish: Wish | None = None) -> Obj:
+    body = None if wish is None else asdict(wish)
+    async with await client.request(method, path, body=body, deadline_s=CHECK_S) as response:
+        if response.status in {404, 405}:
+            raise ClusterError(f'the API server at {client.server} runs an earlier Kubeling; upgrade that first.')
+        answer: Obj = orjson.loads(await response.read())
+    if response.status != 200:
+        raise ClusterError(f'{answer.get("message")}.')
+    return answer
+
+
+def _row(finding: Obj) -> tuple[str, ...]:
+    """A row of the table. Names and messages come from users, so their control characters are replaced."""
+    cells = (finding['verdict'], finding['subject'], ','.join(finding['clients']) or '-', finding['message'])
+    return tuple(''.join(char if char.isprintable() else '?' for char in cell) for cell in cells)

@@ -1,0 +1,41 @@
+"""Announces the cluster's own registry where tools such as Tilt look for one. Source: KEP-1755."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kclient.api import Client
+from kclient.errors import ClientError, NotFound
+from kcore.contracts.registry import FOLDER, KEY, NAME, NAMESPACE
+from kcore.env import Env
+from kcore.meta.gvk import CONFIGMAPS
+from kcore.meta.objects import labels_of
+from kubeling.cluster.settings.layout import Layout
+
+MANAGED_BY = 'app.kubernetes.io/managed-by', 'kubeling'
+
+
+async def announce(layout: Layout, client: Client, env: Env, say: Callable[[str], None]) -> None:
+    """Write the ConfigMap, or delete the one that an earlier start has written.
+
+    A failure is only reported: a webhook whose pod has not started yet may refuse the write.
+    """
+    if layout.registry or env.disk.exists(layout.data / 'images' / FOLDER):
+        try:
+            await _update(client, {KEY: f'host: "{layout.registry_host}"\n'} if layout.registry else None)
+        except ClientError as e:
+            say(f'! The ConfigMap {NAMESPACE}/{NAME} was not updated: {e}')
+
+
+async def _update(client: Client, data: dict[str, str] | None) -> None:
+    try:
+        found = await client.get(CONFIGMAPS, NAME, NAMESPACE)
+    except NotFound:
+        found = {'metadata': {}}
+    if data is None:
+        if MANAGED_BY in labels_of(found).items():
+            await client.delete(CONFIGMAPS, NAME, NAMESPACE)
+    elif found.get('data') != data:
+        metadata = {'name': NAME, 'namespace': NAMESPACE, 'labels': dict([MANAGED_BY])}
+        wanted = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': metadata, 'data': data}
+        await client.patch(CONFIGMAPS, NAME, wanted, NAMESPACE, kind='apply', field_manager='kctl', force=True)

@@ -1,0 +1,51 @@
+"""Exchange the cluster's keys and certificates while it runs: `kctl cluster rotate`.
+
+Every process reads its files anew by itself (`kcore/network/tls.py`, `kclient/transport.py`, `kapi/authn/keys.py`,
+`kapi/storage/encryption.py`), so this
+only writes files, in an order that makes each certificate trusted before it is used.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.http import for_command
+from kclient.blocking.jointokens import PUBLIC, publish, token_secrets
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings.layout import Layout
+
+
+def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> Iterator[str]:
+    """Rotate the keys and certificates, and yield sentences about what was done."""
+    with exclusive(layout, env):
+        plan = Plan(layout, env)
+        if authorities or not forget_old:
+            plan.rotate(authorities=authorities)
+            yield 'Every component has a new key and certificate; service account tokens and Secrets have new keys.'
+        if authorities:
+            yield 'The authorities are new; certificates and kubeconfigs of the old ones are good until `--forget-old`.'
+        if forget_old:
+            plan.forget_old()
+            yield 'Earlier authorities and token keys are believed no more.'
+    if authorities or forget_old:
+        yield from _tell_nodes(layout, env)
+
+
+def _tell_nodes(layout: Layout, env: Env) -> Iterator[str]:
+    """Publish the new authority in cluster-info, where nodes that joined by a token learn of it."""
+    http = for_command(load([layout.kubeconfig], env), 'kctl')
+    try:
+        http.get(f'{PUBLIC}/cluster-info')
+        publish(http, token_secrets(http))
+        yield 'Nodes that joined by a token follow within 10 minutes.'
+    except Unreachable:
+        yield 'The cluster does not run; after its start, `kctl token create` tells joined nodes of the authority.'
+    except Refused as e:
+        if e.code != 404:
+            raise
+    finally:
+        http.close()

@@ -1,0 +1,104 @@
+"""Moves this process into the network of a private node, with the cluster's DNS, the user's id and the user's files."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+
+from kcore import goyaml
+from kcore.contracts.clusterdns import DOMAIN
+from kcore.env import Env
+from knode.network.netns.networks import PodNetworks
+from knode.node.errors import NetworkError
+from knode.node.linux import host, userns
+from knode.node.machine import short_hash
+from knode.runtime.shim import kernel
+from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.lifecycle import merging
+from kubeling.cluster.settings.layout import SHELL_VARIABLE, ClusterError, Layout
+
+SEARCH = f'default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}'
+RESOLV_CONF, NSSWITCH_CONF = Path('/etc/resolv.conf'), Path('/etc/nsswitch.conf')
+
+
+def enter(layout: Layout, node: str | None, env: Env) -> None:
+    """Enter the network of a node, by default the first. The process must have one thread. Raises ClusterError."""
+    names = [layout.node_name(n) for n in range(1, layout.nodes + 1)]
+    if not layout.is_private:
+        raise ClusterError(
+            f'this machine reaches the pods and Services of {layout.data} directly. '
+            '`kctl shell` is for a cluster that was created with --pod-network private.'
+        )
+    if not names or node not in (None, *names):
+        raise ClusterError(f'the nodes of this machine are: {", ".join(names) or "none"}.')
+    if not clusters.of(layout, env):
+        start = f'kctl {layout.command}' if layout.has_peers else hints.cluster(layout, 'up')
+        raise ClusterError(f'the cluster in {layout.data} does not run; `{start}` starts it.')
+    uid, gid = os.geteuid(), os.getegid()
+    if (owner := layout.data.stat().st_uid) != uid:
+        raise ClusterError(f'{layout.data} belongs to user {owner}; run this command as that user.')
+    try:
+        user, network = asyncio.run(_namespaces(layout, node or names[0], env))
+        if user is not None:
+            kernel.join(user, kernel.CLONE_NEWUSER)
+        kernel.join(network, kernel.CLONE_NEWNET)
+        _use_cluster_dns(layout, env)
+        if user is not None:
+            _show_own_ids(uid, gid)
+    except (NetworkError, OSError) as e:
+        raise ClusterError(f'cannot enter the network of {node or names[0]}: {e}.') from e
+
+
+async def _namespaces(layout: Layout, node: str, env: Env) -> tuple[int | None, int]:
+    """Descriptors of the cluster's user namespace, which root's cluster lacks, and of the node's network."""
+    with contextlib.closing(PodNetworks(env, short_hash(min(layout.api_urls())), userns.available())) as networks:
+        await networks.prepare()
+        network, user = await networks.node_namespace(node), networks.user_namespace()
+        return None if user is None else os.dup(user), network
+
+
+def _use_cluster_dns(layout: Layout, env: Env) -> None:
+    """Cover the resolver's files in a new mount namespace. systemd-resolved and mDNS must not be asked first."""
+    kernel.unshare(kernel.CLONE_NEWNS)
+    kernel.mount('', '/', flags=kernel.MS_REC | kernel.MS_SLAVE)
+    files = {RESOLV_CONF: f'nameserver {layout.cluster_dns}\nsearch {SEARCH}\noptions ndots:5\n'.encode()}
+    if env.disk.exists(NSSWITCH_CONF):
+        files[NSSWITCH_CONF] = re.sub(rb'(?m)^\s*hosts:.*', b'hosts: files dns', env.disk.read(NSSWITCH_CONF))
+    for path, content in files.items():
+        with tempfile.NamedTemporaryFile(dir=layout.data / 'run', buffering=0) as file:
+            file.write(content)
+            os.fchmod(file.fileno(), 0o644)
+            kernel.mount(file.name, str(path), flags=kernel.MS_BIND)
+
+
+def _show_own_ids(uid: int, gid: int) -> None:
+    """The user is root in the cluster's namespace. A nested one gives the usual ids back, and no capabilities."""
+    kernel.unshare(kernel.CLONE_NEWUSER)
+    for name, text in (('setgroups', 'deny'), ('uid_map', f'{uid} 0 1'), ('gid_map', f'{gid} 0 1')):
+        host.write_file(f'/proc/self/{name}', text)
+
+
+def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[str, str]:
+    """The variables of a program inside. With LOCALDOMAIN, glibc does not ask nscd (source: nscd/nscd_getai.c)."""
+    found = {**outside, SHELL_VARIABLE: layout.context, 'LOCALDOMAIN': SEARCH}
+    if layout.is_server:
+        found['KUBECONFIG'] = str(_kubeconfig(layout, env))
+    if any(name.lower() in ('http_proxy', 'https_proxy', 'all_proxy') for name in outside):
+        direct = outside.get('no_proxy') or outside.get('NO_PROXY'), layout.pod_range, layout.service_range
+        found['no_proxy'] = found['NO_PROXY'] = ','.join(filter(None, (*direct, '.svc', f'.{DOMAIN}')))
+    return found
+
+
+def _kubeconfig(layout: Layout, env: Env) -> Path:
+    """Write a kubeconfig with the address of the Service `kubernetes`: the machine's localhost is out of reach."""
+    entries, path = merging.entries(layout, env), layout.data / 'run' / 'shell.kubeconfig'
+    for entry in entries['clusters']:
+        entry['cluster'] |= {'server': f'https://{layout.kubernetes_service_ip}', 'extensions': []}
+    document = {'apiVersion': 'v1', 'kind': 'Config', 'current-context': layout.context, **entries}
+    env.disk.replace(path, goyaml.dump(document, sort_keys=False).encode())
+    return path

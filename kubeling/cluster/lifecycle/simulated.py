@@ -1,0 +1,34 @@
+"""Deletes the surplus nodes when `kctl cluster up` gets a smaller --simulated-nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from kclient.api import Client
+from kclient.errors import ClientError, NotFound
+from kcore.contracts.simulation import SIMULATOR, node_number, simulator_of
+from kcore.meta.gvk import NODES
+from kcore.meta.objects import name_of
+from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.settings.layout import ClusterError
+
+
+async def delete_surplus(client: Client, wanted: int, progress: Progress) -> None:
+    """Delete the simulated nodes beyond `wanted`.
+
+    Controllers then delete their leases and pods. Raises ClusterError.
+    """
+
+    async def delete(name: str) -> None:
+        with contextlib.suppress(NotFound):
+            await client.delete(NODES, name)
+
+    later = f'{SIMULATOR}>{simulator_of(wanted + 1) - 1}'
+    try:
+        nodes = (await client.list(NODES, label_selector=later, metadata_only=True)).items
+        if surplus := [name for name in map(name_of, nodes) if node_number(name) > wanted]:
+            progress.say(f'Deleting {len(surplus)} simulated node{"s" * (len(surplus) != 1)} of an earlier start.')
+            await asyncio.gather(*map(delete, surplus))
+    except ClientError as e:
+        raise ClusterError(f'the simulated nodes beyond {wanted} were not deleted: {e}') from e

@@ -1,0 +1,137 @@
+"""`kctl cluster up`: wait until each component of a new cluster reports that it is ready.
+
+Nothing here sleeps: the store, the API server and the managers report on a pipe, nodes through a watch.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+from kclient.api import Client
+from kclient.kubeconfig import load
+from kcore.contracts.simulation import REAL_NODES, SIMULATED
+from kcore.env import Env
+from kcore.meta.gvk import NODES
+from kcore.tasks import start
+from kubeling.cluster.directory.intact import RESTORE
+from kubeling.cluster.lifecycle.registry import announce
+from kubeling.cluster.lifecycle.simulated import delete_surplus
+from kubeling.cluster.reports.capabilities import tables
+from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, Watcher, holds
+from kubeling.cluster.settings.components import name_of
+from kubeling.cluster.settings.layout import ClusterError, Layout, Role
+
+
+class Reports:
+    """The supervisor's reports, read from its pipe: which components are ready, which died."""
+
+    def __init__(self, fd: int) -> None:
+        self._ready: set[str] = set()
+        self._trouble: dict[str, str] = {}
+        self._refusal = ''
+        self._ended = False
+        self._changed = asyncio.Condition()
+        self._fd = fd
+        self._rest = b''
+
+    async def read(self) -> None:
+        """Read reports until the supervisor ends, which is a failure while `up` waits."""
+        loop = asyncio.get_running_loop()
+        reader = asyncio.StreamReader()
+        await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(self._fd, 'rb'))
+        while line := await reader.readline():
+            what, name, *detail = line.decode().strip().split(' ', 2)
+            async with self._changed:
+                if what == 'ready':
+                    self._ready.add(name)
+                    self._trouble.pop(name, None)
+                elif what == 'died':
+                    self._trouble[name] = ''.join(detail).removeprefix(f'{name}: ')  # as `Config.load` prints it
+                elif what in ('refused', 'ends'):
+                    self._refusal = ''.join(detail)
+                self._changed.notify_all()
+        async with self._changed:
+            self._ended = True
+            self._changed.notify_all()
+
+    async def until_ready(self, names: set[str], need: int) -> None:
+        """Wait until `need` of `names` are ready.
+
+        Raises ClusterError when the supervisor ended, all refuse a flag, or too many have damaged data.
+        """
+
+        def hopeless() -> bool:
+            troubles = [self._trouble.get(name, '') for name in names]
+            damaged = sum(RESTORE in text for text in troubles)
+            return self._ended or damaged > len(names) - need or all(text.startswith('--') for text in troubles)
+
+        async with self._changed:
+            await self._changed.wait_for(lambda: hopeless() or len(names & self._ready) >= need)
+            if hopeless():
+                raise ClusterError('the components cannot start')
+
+    def warnings(self) -> list[str]:
+        """A line for each component that died and has not come back; the cluster works without it."""
+        return [f'! {name}: {what}' for name, what in self._trouble.items()]
+
+    def trouble(self, names: set[str]) -> str:
+        """What is known: why nothing runs, which components died of what, else which of `names` are not ready."""
+        if self._refusal:
+            return self._refusal
+        unready = dict.fromkeys(sorted(names - self._ready), 'not ready yet')
+        return '; '.join(f'{n}: {what}' for n, what in (self._trouble or unready).items())
+
+
+async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> None:
+    """Wait until the cluster is up. Raises ClusterError that says what did not come up and which log tells why."""
+    reports = Reports(reports_fd)
+    async with asyncio.TaskGroup() as group:
+        reading = start(group, 'reports', reports.read())
+        await _components(layout, reports, progress)
+        async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
+            await delete_surplus(client, layout.simulated_nodes, progress)
+            await announce(layout, client, env, progress.say)
+            if 'controllers' in layout.without:
+                progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
+            elif layout.nodes:
+                await _real_nodes(layout, client, progress)
+        for line in reports.warnings():
+            progress.say(line)
+        reading.cancel()
+
+
+async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> None:
+    names = {layout.node_name(n) for n in range(1, layout.nodes + 1)}
+    await Watcher(client, progress).until(
+        f'{layout.nodes} node{"s" * (layout.nodes != 1)} Ready',
+        NODES,
+        lambda nodes: names <= {n['metadata']['name'] for n in nodes if holds(n, 'Ready')},
+        hint=f'see {layout.log("node-1")}',
+    )
+    for table in tables((await client.list(NODES, label_selector=REAL_NODES)).items):
+        progress.say(f'\n{table}\n')
+    if layout.simulated_nodes:
+        progress.say(f'Only pods that tolerate the taint {SIMULATED} go to the simulated nodes.')
+
+
+async def _components(layout: Layout, reports: Reports, progress: Progress) -> None:
+    majority, simulated = layout.stores // 2 + 1, layout.simulated_nodes
+    managers = f'manager without {" and ".join(layout.without)}' if layout.without else ''
+    parts: tuple[tuple[Role, int, int, str], ...] = (
+        ('store', layout.stores, majority, f'store: {majority} of {layout.stores} members, one leads'),
+        ('api', layout.apis, layout.apis, 'API server at ' + layout.api_urls()[0]),
+        # An agent is ready once its Node and pods are as they are now, not as an earlier life left them in the store.
+        ('node', layout.nodes, layout.nodes, f'{layout.nodes} node agent{"s" * (layout.nodes != 1)}'),
+        ('manager', layout.managers, 1, managers or 'controller manager and scheduler'),
+        ('simulator', layout.simulators, layout.simulators, f'{simulated} simulated node{"s" * (simulated != 1)}'),
+        ('registry', layout.registry, 1, f'registry at {layout.registry_host}'),
+    )
+    for role, count, need, what in (part for part in parts if part[1]):
+        timeout_s = STORE_START_S if role == 'store' else START_TIMEOUT_S * (count if role == 'simulator' else 1)
+        names = {name_of(role, n) for n in range(1, count + 1)}
+        try:
+            await progress.wait(what, reports.until_ready(names, need), timeout_s=timeout_s)
+        except (TimeoutError, ClusterError) as e:
+            raise ClusterError(f'{reports.trouble(names)}; see {layout.data / "logs"}.') from e

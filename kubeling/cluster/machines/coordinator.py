@@ -1,0 +1,191 @@
+"""The coordinator keeps one machine in step with its cluster.
+
+It follows the roster, runs the balancer over the API servers, renews the machine's certificates and installs rotated
+keys. On a server it also keeps that server's entry in the roster, and promotes learners while its store member leads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import zlib
+from pathlib import Path
+from typing import NoReturn
+
+import structlog
+from pydantic import Field
+from pydantic_settings import SettingsConfigDict
+
+from kclient.api import Client
+from kclient.errors import ClientError
+from kclient.informer import Informer
+from kcore.config import Config
+from kcore.contracts.machines import NO_PODS_TAINT, ROLE_LABEL, taint_of
+from kcore.env import Env
+from kcore.env.net import BACKLOG
+from kcore.meta.gvk import CONFIGMAPS, NODES
+from kcore.meta.objects import annotations_of
+from kcore.process import Ready
+from kcore.tasks import start_essential, start_restarting
+from knode.agent.discovery import JoinError
+from kstore.errors import StoreError
+from kubeling.cluster.machines import programs, retirement, split
+from kubeling.cluster.machines.balancer import Balancer
+from kubeling.cluster.machines.duties import AgentDuties, ServerDuties
+from kubeling.cluster.machines.plan import api_client, load_machine
+from kubeling.cluster.machines.roster import KEYS_ANNOTATION, NAME, NAMESPACE, Roster, Survey, newest, verified
+from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+
+log = structlog.get_logger('kctl.coordinator')
+
+PERIOD_S, RETRY_S = 5.0, 0.5
+"""The interval between checks of the cluster, and the pause before a retry."""
+
+
+class CoordinatorConfig(Config):
+    """Run the coordinator of a machine of `kctl server` or `kctl agent`."""
+
+    model_config = SettingsConfigDict(env_prefix='KCOORDINATOR_')
+
+    data_dir: Path = Field(description='Data directory of the machine.')
+    listener: int | None = Field(None, description='Descriptor of the listening socket of the balancer.')
+    named: tuple[str, ...] = Field((), description='URLs to follow if no server of the saved roster answers.')
+
+
+def listen(layout: MachineLayout, descriptor: int | None) -> socket.socket:
+    """The balancer's socket. The supervisor keeps it open, so that no connection is refused during a restart."""
+    if descriptor is not None:
+        return socket.socket(fileno=descriptor)
+    return socket.create_server(layout.address('coordinator', 1), backlog=BACKLOG)
+
+
+async def run(config: CoordinatorConfig, env: Env, ready: Ready) -> None:
+    """Serve until cancelled, or until the machine retires."""
+    layout, balancer = load_machine(config.data_dir, env), Balancer(env)
+    listener = listen(layout, config.listener)
+    server = await asyncio.get_running_loop().create_server(balancer.connection, sock=listener, backlog=BACKLOG)
+    with contextlib.closing(server):
+        async with api_client(layout, env) as client:
+            ready()
+            await Coordinator(layout, client, balancer, config.named).run()
+
+
+class Coordinator:
+    def __init__(self, layout: MachineLayout, client: Client, balancer: Balancer, named: tuple[str, ...]) -> None:
+        self._layout, self._client, self._env, self._balancer = layout, client, client.env, balancer
+        self._roster = Roster.load(layout, self._env)
+        self._duties = (ServerDuties if layout.is_server else AgentDuties)(layout, client)
+        self._changed, self._retired = asyncio.Event(), asyncio.Event()
+        self._unhealthy: set[str] = set()
+        self._named, self._tainted = named, not layout.is_server
+        self._recorded = self._rivals = split.load(layout, self._env)
+        self._unchallenged = self._env.clock.monotonic()
+        """The last time at which no rival was known, or this machine's own side served."""
+        self._info = Informer(client, CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={NAME}')
+        self._node = Informer(client, NODES, field_selector=f'metadata.name={layout.machine}')
+        for informer in (self._info, self._node):
+            informer.on_change(lambda old, new: self._changed.set())
+
+    async def run(self) -> None:
+        self._balance()
+        parts = {'roster': self._info.run, 'node': self._node.run, 'survey': self._survey, 'duties': self._work}
+        async with asyncio.TaskGroup() as group:
+            tasks = [start_restarting(group, name, part, self._env) for name, part in parts.items()]
+            tasks.append(start_essential(group, 'balancer', self._balancer.run()))
+            await self._retired.wait()
+            for task in tasks:
+                task.cancel()
+
+    def _balance(self) -> None:
+        """Update the balancer's servers. A server prefers its own API server, and agents spread over all of them."""
+        roster, uid = self._roster, self._layout.uid
+        servers = [server for name, server in roster.servers.items() if name not in self._rivals]
+        servers.sort(key=lambda s: (s.uid != uid, zlib.crc32(f'{uid}{s.uid}'.encode())))
+        unhealthy = [roster.api(s) for s in servers if roster.url(s) in self._unhealthy]
+        self._balancer.update([roster.api(s) for s in servers], unhealthy)
+
+    def _learn(self, latest: Roster) -> None:
+        if latest is self._roster:
+            return
+        if why := retirement.verdict(self._layout, self._roster, latest):
+            log.warning('machine retires', err=why)
+            retirement.record(self._layout, self._env, why)
+            self._retired.set()
+            return
+        log.info('roster changed', serial=latest.serial, servers=list(latest.servers))
+        if latest.epoch != self._roster.epoch:
+            self._rivals = set()
+            self._record(set())
+        latest.save(self._layout, self._env)
+        self._roster = latest
+        self._balance()
+        self._changed.set()
+
+    async def _survey(self) -> NoReturn:
+        """Finds what a watch cannot: servers that hang, and a cluster that has gone on without this machine."""
+        silent: set[str] = set()
+        async with contextlib.aclosing(Survey(self._env)) as survey:
+            while True:
+                urls = self._roster.urls()
+                answers = await survey.ask({*urls, *self._named}, self._roster.authority)
+                before, silent = silent, set(urls) - answers.keys()
+                self._unhealthy = before & silent  # twice in a row
+                self._judge(answers)
+                await asyncio.sleep(RETRY_S if silent - before else PERIOD_S)
+
+    def _judge(self, answers: split.Answers) -> None:
+        known, now = self._roster, self._env.clock.monotonic()
+        self._rivals = split.rivals(known, answers, self._rivals)
+        if serves := split.serves(known, answers):
+            self._named = ()
+            self._record(self._rivals)
+        if serves or not self._rivals:
+            self._unchallenged = now
+        self._balance()
+        waited_s = now - self._unchallenged
+        self._learn(split.choose(known, answers, named=self._named, recorded=bool(self._recorded), waited_s=waited_s))
+
+    def _record(self, rivals: set[str]) -> None:
+        for name in sorted(rivals - self._recorded):
+            log.error('the cluster is split', err=split.alarm(name))
+        if rivals != self._recorded:
+            split.save(self._layout, self._env, rivals)
+            self._recorded = rivals
+
+    async def _work(self) -> NoReturn:
+        while True:
+            self._changed.clear()
+            info = self._info.store.get(f'{NAMESPACE}/{NAME}') or {}
+            published = verified(info.get('data') or {}, self._roster.authority)
+            if published and published.epoch == self._roster.epoch:
+                self._learn(newest(self._roster, published))
+            try:
+                settled = await self._duties.perform(self._roster, published=published == self._roster)
+                await self._report()
+                await self._apply_taints()
+                programs.follow(self._layout, self._roster, self._env)
+            except (ClientError, ClusterError, JoinError, StoreError) as e:
+                log.warning('duties failed', err=str(e))
+                settled = False
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PERIOD_S if settled else RETRY_S):
+                    await self._changed.wait()
+
+    async def _report(self) -> None:
+        node, generation = self._node.store.get(self._layout.machine), self._duties.generation
+        if node is not None and annotations_of(node).get(KEYS_ANNOTATION) != generation:
+            labels = {ROLE_LABEL: ''} if self._layout.is_server else {}
+            patch = {'metadata': {'annotations': {KEYS_ANNOTATION: generation}, 'labels': labels}}
+            await self._client.patch(NODES, self._layout.machine, patch)
+
+    async def _apply_taints(self) -> None:
+        """Apply a server's taints, once per start. A node agent may set taints only when it creates its Node."""
+        if self._tainted or (node := self._node.store.get(self._layout.machine)) is None:
+            return
+        have, wanted = node['spec'].get('taints') or [], [taint_of(text) for text in self._layout.node_taints]
+        ours = {(taint['key'], taint['effect']) for taint in (*wanted, taint_of(NO_PODS_TAINT))}
+        others = [taint for taint in have if (taint['key'], taint['effect']) not in ours]
+        if wanted or others != have:
+            await self._client.update(NODES, node | {'spec': node['spec'] | {'taints': others + wanted}})
+        self._tainted = True

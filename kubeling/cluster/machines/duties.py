@@ -1,0 +1,127 @@
+"""What a coordinator does after each change of the roster, and periodically. Every step can be repeated."""
+
+from __future__ import annotations
+
+import contextlib
+from datetime import datetime
+
+import structlog
+from cryptography import x509
+
+from kclient.api import Client
+from kclient.blocking.grants import ROSTER_READERS
+from kclient.errors import AlreadyExists
+from kcore.meta.gvk import SECRETS
+from kubeling.cluster.machines import keys, members, programs
+from kubeling.cluster.machines.keys import SharedKeys
+from kubeling.cluster.machines.plan import ServerPlan, credentials, entry
+from kubeling.cluster.machines.roster import Roster, change
+from kubeling.cluster.machines.sealing import Unreadable
+from kubeling.cluster.reports.status import kill_component
+from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+
+log = structlog.get_logger('kctl.coordinator')
+
+GENERATION_FILE = 'generation'
+"""The file in an agent's `pki` with the generation of the cluster's keys when its certificates were last replaced."""
+
+
+class AgentDuties:
+    def __init__(self, layout: MachineLayout, client: Client) -> None:
+        self._disk, self._file = client.env.disk, layout.pki / GENERATION_FILE
+        self._credentials = credentials(layout, client.env)
+        self.generation = self._disk.read(self._file).decode()
+
+    async def perform(self, roster: Roster, *, published: bool) -> bool:
+        """Follow the roster's authority and keys. Returns whether nothing is left to do."""
+        own = self._credentials
+        if self._disk.read(own.authority) != roster.authority.encode():
+            self._disk.replace(own.authority, roster.authority.encode(), 0o644)
+        if self.generation == roster.keys:
+            await own.replace(own.due())
+            return True
+        await own.replace()
+        if own.due():  # the signing server does not use the new authority yet
+            return False
+        self._disk.replace(self._file, roster.keys.encode())
+        self.generation = roster.keys
+        return True
+
+
+class ServerDuties:
+    def __init__(self, layout: MachineLayout, client: Client) -> None:
+        self._layout, self._client, self._env = layout, client, client.env
+        self.generation = SharedKeys.read(layout.pki, self._env).generation
+        self._fresh = ServerPlan(layout, self._env).fresh()
+        self._urls: list[str] = []
+        self._granted = False
+
+    async def perform(self, roster: Roster, *, published: bool) -> bool:
+        """Do a server's duties, and return whether nothing is left to do. published: the API has this roster."""
+        lay = self._layout
+        self.renew(roster)
+        if not self._granted:
+            for resource, obj in ROSTER_READERS:
+                with contextlib.suppress(AlreadyExists):
+                    await self._client.create(resource, obj)
+            self._granted = True
+        if self.generation != roster.keys:
+            await self._install(roster.keys)
+        if not published or self._amend(roster.model_copy(deep=True)) != roster:
+            await change(self._client, lay, self._amend)
+        elif roster.machine_programs == lay.machine_programs:
+            programs.announced(lay, self._env)
+        if lay.machine in roster.signals:
+            await self._signal()
+        if lay.stores and len(roster.servers) >= 3:
+            await self._promote()
+        return True
+
+    def renew(self, roster: Roster) -> None:
+        """Renew the certificates that are due, and the kubeconfigs after a change of servers."""
+        if self._urls != roster.urls() or not self._fresh[0] <= self._env.clock.wall() < self._fresh[1]:
+            plan = ServerPlan(self._layout, self._env)
+            plan.prepare()
+            self._urls, self._fresh = roster.urls(), plan.fresh()
+
+    def _amend(self, roster: Roster) -> Roster:
+        """Enter this server, and the authority's certificate once it has been extended."""
+        lay, own = self._layout, entry(self._layout)
+        listed = roster.servers.get(lay.machine, own)
+        if listed.uid == lay.uid and lay.uid not in roster.removed:
+            roster.servers[lay.machine] = listed.model_copy(update=own.model_dump())
+        if programs.is_pending(lay, self._env):
+            roster.machine_programs = lay.machine_programs
+        authority = self._env.disk.read(lay.pki / 'ca.crt').decode()
+        if roster.keys == self.generation and _end(authority) > _end(roster.authority):
+            roster.authority = authority
+        return roster
+
+    async def _install(self, generation: str) -> None:
+        secret = await self._client.get(SECRETS, keys.secret_name(generation), keys.NAMESPACE)
+        key = self._env.disk.read(self._layout.pki / keys.TRANSFER_KEY).decode()
+        try:
+            SharedKeys.from_secret(secret, key).install(self._layout.pki, self._env)
+        except Unreadable as e:
+            raise ClusterError('this server has missed a rotation of the keys; remove it and join it again.') from e
+        ServerPlan(self._layout, self._env).reissue()
+        self.generation = generation
+        log.info('shared keys installed', generation=generation)
+
+    async def _signal(self) -> None:
+        """Carry out a request of `kctl cluster kill`. It is deleted first, so that it is executed at most once."""
+        taken: list[tuple[str, str] | None] = []
+        await change(self._client, self._layout, lambda r: taken.append(r.signals.pop(self._layout.machine, None)))
+        if request := taken[-1]:
+            log.info('signal sent', result=await kill_component(self._layout, *request, self._env))
+
+    async def _promote(self) -> None:
+        async with members.store_client(self._layout, [self._layout.address('store', 1)], self._env) as store:
+            status = await store.status()
+            for member in members.promotions(status):  # only the leader knows of active members
+                await store.member_promote(member)
+                log.info('learner promoted', member=member)
+
+
+def _end(authority: str) -> datetime:
+    return x509.load_pem_x509_certificate(authority.encode()).not_valid_after_utc

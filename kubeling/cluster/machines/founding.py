@@ -1,0 +1,177 @@
+"""Make a directory the only server of a cluster: a new one, a recovered one, or one that was a local cluster.
+
+The store gets a new directory, and the layout is saved last. Until then the earlier state is intact.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from kcore.env import Env
+from kcore.meta.objects import get_path
+from kcore.tasks import start
+from knode.images.layers.removal import remove_tree
+from kstore import server as store_server
+from kstore.client import StoreClient
+from kstore.config import StoreConfig
+from kstore.ops import backup
+from kubeling.cluster.directory import intact
+from kubeling.cluster.lifecycle.cluster import check_ports, check_storage, has_own_store
+from kubeling.cluster.machines import overview, retirement, split
+from kubeling.cluster.machines.greeting import say
+from kubeling.cluster.machines.keys import SharedKeys
+from kubeling.cluster.machines.members import store_client
+from kubeling.cluster.machines.plan import ServerPlan, entry
+from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
+from kubeling.cluster.machines.roster import Roster
+from kubeling.cluster.machines.settings import Options, how_to_move
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.reports.waiting import STORE_START_S
+from kubeling.cluster.settings import network
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import PORT_BASE, ClusterError, Layout, MachineLayout, join
+
+REVISION_BUMP = 1_000_000_000
+"""Keeps resource versions from going backwards, and makes watching clients list again."""
+
+
+def new_cluster(data: Path, options: Options, env: Env) -> MachineLayout:
+    base = Layout(data, port_base=options.port_base or PORT_BASE)
+    base = network.chosen(base, options.pod_network, options.pod_range, options.service_range)
+    layout = options.new_machine(base, env, server=True)
+    layout = replace(layout, name=layout.machine, machine_programs=options.machine_programs or 'refuse')
+    check_storage(layout, env, new=True)
+    if env.disk.exists(data / ROSTER_FILE) and env.disk.exists(layout.pki):
+        remove_tree(layout.pki)  # a failed join has left the keys of another cluster
+    Plan(layout, env).prepare()
+    begin_epoch(layout, env)
+    layout.save(env)
+    return layout
+
+
+def begin_epoch(layout: MachineLayout, env: Env, before: Roster | None = None) -> None:
+    """Save a roster with this server alone. It supersedes all earlier ones."""
+    keys = SharedKeys.read(layout.pki, env).as_new_generation()
+    keys.install(layout.pki, env)
+    Roster(
+        epoch=max(int(env.clock.wall().timestamp()), before.epoch + 1 if before else 0),
+        name=layout.context.removeprefix('kubeling-'), port_base=layout.port_base,
+        authority=keys.files['ca.crt'], keys=keys.generation,
+        machine_programs=layout.machine_programs, **{name: getattr(layout, name) for name in network.FIXED},
+        servers={layout.machine: entry(layout)}, removed=before.removed if before else [],
+    ).save(layout, env)  # fmt: skip
+    env.disk.remove(layout.data / retirement.FILE)
+    split.save(layout, env, ())
+
+
+async def recover(old: MachineLayout, options: Options, env: Env) -> MachineLayout:
+    """Continue alone, with everything that this server's store member has. Raises ClusterError."""
+    if not old.stores:
+        raise ClusterError('this server uses an external store; recover that with its own tools.')
+    intact.require_majority(old, env)
+    try:
+        roster = Roster.load(old, env)
+    except ClusterError:
+        roster = None
+        say(f'! Without {ROSTER_FILE}, this server cannot ask whether other servers still work.')
+    else:
+        _check_others(old, await overview.servers(old, env), moves=options.address not in (None, old.ip))
+    layout = replace(options, address=options.address or old.ip).new_machine(old, env, server=True)
+    shutil.copytree(old.store_data(1), layout.store_data(1), ignore=shutil.ignore_patterns('wal.before-recover'))
+    address = join(layout.address('store', 1))
+    await backup.recover(layout.store_data(1), layout.member(1), address, env, bump=REVISION_BUMP)
+    begin_epoch(layout, env, roster)
+    layout.save(env)
+    return layout
+
+
+def _check_others(old: MachineLayout, found: overview.Overview, *, moves: bool) -> None:
+    """Refuse if other servers are known not to be lost; else say what is known. Raises ClusterError."""
+    silent = {name: contact for name, contact in sorted(found.silent.items()) if name != old.machine}
+    if found.rivals:
+        raise ClusterError(f'{min(found.rivals)} has been recovered already; join it, or stop it first.')
+    if found.apis:
+        remedy = how_to_move(old) if moves else 'start this server without --recover.'
+        raise ClusterError(f'the cluster still works at {min(found.apis)}; {remedy}')
+    for name, contact in silent.items():
+        if contact.expires and contact.problem:
+            raise ClusterError(f'{name} is not lost: {contact.problem}.')
+    if silent:
+        total = len(found.roster.servers)
+        say(f'! This server reaches {total - len(silent)} of {total} store members, its own included.')
+        for name, contact in silent.items():
+            say(f'  {name}: {contact.problem or "its store member gives no status"}.')
+        say('  If those servers are only cut off, they go on as a separate cluster, whose writes this one lacks.')
+
+
+async def take_over(old: Layout, options: Options, env: Env) -> MachineLayout:
+    """Merge the store members of a stopped local cluster into one, and its nodes too. Raises ClusterError."""
+    if old.storage:
+        raise ClusterError(f'{old.data} uses etcd; run `kctl store move --to builtin` first, and move back afterwards.')
+    if options.storage:
+        raise has_own_store(old)
+    intact.require_majority(old, env)
+    check_ports(old, (c for c in everyone(old) if c.role == 'store'))
+    layout = replace(options, name=options.name or old.node_name(1)).new_machine(old, env, server=True)
+    snapshot = old.data / 'run' / 'take-over.snapshot'
+    env.disk.mkdir(snapshot.parent)
+    env.disk.remove(snapshot)
+    async with running_store(old, Plan(old, env), env) as store:
+        await backup.save(store.snapshot(), snapshot, env)
+    await backup.restore(snapshot, layout.store_data(1), layout.members, env)
+    env.disk.remove(snapshot)
+    begin_epoch(layout, env)
+    async with running_store(layout, ServerPlan(layout, env), env) as store:
+        await _merge_nodes(
+            store, {old.node_name(n) for n in range(1, old.nodes + 1)} - {layout.machine}, layout.machine
+        )
+    for n in range(2, old.nodes + 1):
+        for file in env.disk.listdir(old.manifests(n)):
+            if not file.startswith('.') and (old.manifests(n) / file).is_file():  # agents ignore the others
+                shutil.copy(old.manifests(n) / file, layout.manifests(1) / f'{old.node_name(n)}-{file}')
+    layout.save(env)
+    return layout
+
+
+@contextlib.asynccontextmanager
+async def running_store(layout: Layout, plan: Plan, env: Env) -> AsyncIterator[StoreClient]:
+    """Run a layout's store members in this process."""
+    members = [c for c in plan.components() if c.role == 'store']
+    async with asyncio.TaskGroup() as group:
+        configs = (StoreConfig.load(c.flags, prog=c.name) for c in members)
+        tasks = [start(group, 'store', store_server.run(config, env, lambda: None)) for config in configs]
+        async with store_client(
+            layout, (layout.address('store', c.number) for c in members), env, STORE_START_S
+        ) as store:
+            await store.revision()
+            yield store
+        for task in tasks:
+            task.cancel()
+
+
+async def _merge_nodes(store: StoreClient, gone: set[str], name: str) -> None:
+    """Move pods and local volumes to the node that remains. The API would refuse: these fields are immutable."""
+
+    def renamed(value: Any) -> Any:
+        if isinstance(value, dict):
+            return {key: renamed(item) for key, item in value.items()}
+        if isinstance(value, list):
+            return [renamed(item) for item in value]
+        return name if value in gone else value
+
+    for plural, field in (('pods', 'nodeName'), ('persistentvolumes', 'nodeAffinity')):
+        for kv in (await store.range(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode())).kvs:
+            obj = orjson.loads(kv.value)
+            if (after := renamed(before := get_path(obj, f'spec.{field}'))) != before:
+                obj['spec'][field] = after
+                await store.put(kv.key, orjson.dumps(obj))
+    for node in gone:
+        await store.delete(f'/registry/nodes/{node}'.encode())

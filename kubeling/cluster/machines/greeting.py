@@ -1,0 +1,118 @@
+"""What `kctl server` and `kctl agent` print while the machine comes up."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+
+from kclient.api import Client
+from kclient.blocking.jointokens import TTLS
+from kclient.errors import ClientError
+from kcore.env import Env
+from kcore.meta.gvk import LEASES, NODES
+from kcore.meta.objects import annotations_of, condition_is
+from kcore.meta.times import parse_time
+from knode.node.keeper import LEASE_NAMESPACE
+from knode.node.linux.host import close_all_but
+from kubeling.cluster.directory import hints
+from kubeling.cluster.machines import overview, tokens
+from kubeling.cluster.machines.plan import api_client
+from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
+from kubeling.cluster.settings.layout import ClusterError, MachineLayout, join
+from kubeling.cluster.supervisor.child import fork
+from kubeling.text.durations import seconds
+
+POLL_S = 0.25
+PATIENCE_S = 20.0
+"""After this long `kctl` prints why the machine is not ready yet."""
+
+
+def say(text: str) -> None:
+    print(text, flush=True)
+
+
+def start(layout: MachineLayout, env: Env) -> None:
+    """Print the start-up progress from a child process, because the supervisor has no event loop."""
+    say(f'✓ {layout.machine} at {layout.ip}; data and logs are in {layout.data}')
+    greeting = Greeting(layout, env)
+
+    def greet() -> int:
+        close_all_but()
+        try:
+            asyncio.run(greeting.run())
+        except (ClusterError, ClientError) as e:
+            say(f'! {e}')
+        return 0
+
+    fork('greeting', layout.data, greet)
+
+
+class Greeting:
+    def __init__(self, layout: MachineLayout, env: Env) -> None:
+        self._layout, self._env, self._began = layout, env, env.clock.wall()
+        self._warning = ''
+        # Under systemd the output goes to the journal, where tokens do not belong. Source: systemd.exec(5).
+        self._invites = not Roster.load(layout, env).serial and os.environ.get('SYSTEMD_EXEC_PID') != str(os.getpid())
+
+    async def run(self) -> None:
+        lay = self._layout
+        async with api_client(lay, self._env) as client:
+            while not await self._ready(client):
+                self._warn(await self._delay())
+            if lay.is_server:
+                say(f'✓ API server at {lay.api_urls()[0]}, controllers and node\n\n{await self._tolerance()}')
+                if self._invites:
+                    await self._invite(client)
+                say(f'\n  export KUBECONFIG={hints.shown(lay.kubeconfig)}\n')
+        say(f'{lay.machine} is ready. Ctrl-C stops this machine and its pods.')
+
+    async def _ready(self, client: Client) -> bool:
+        """Wait until the node is ready. Its lease distinguishes a running agent from the status of an earlier one."""
+        name = self._layout.machine
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(PATIENCE_S):
+                while True:
+                    with contextlib.suppress(ClientError):
+                        lease, node = await client.get(LEASES, name, LEASE_NAMESPACE), await client.get(NODES, name)
+                        roster = Roster.load(self._layout, self._env)
+                        if (
+                            parse_time(lease['spec']['renewTime']) >= self._began
+                            and condition_is(node, 'Ready')
+                            and annotations_of(node).get(KEYS_ANNOTATION) == roster.keys
+                            and (name in roster.servers) == self._layout.is_server
+                        ):
+                            return True
+                    await asyncio.sleep(POLL_S)
+        return False
+
+    async def _delay(self) -> str:
+        lay, found = self._layout, await overview.servers(self._layout, self._env)
+        if found.apis:
+            return f'The node is not Ready yet; see {lay.log("node-1")}.'
+        if lay.machine in found.stores and found.spare < 0:
+            return found.tolerance()
+        hint = f'; see {lay.log("api-1")}' if lay.is_server else ''
+        return f'No API server answers yet at {", ".join(found.roster.urls())}{hint}.'
+
+    async def _tolerance(self) -> str:
+        lay = self._layout
+        while not (found := await overview.settled(lay, self._env, PATIENCE_S)).settled(lay):
+            if lay.machine in found.apis:
+                self._warn(f'The store is behind; check that all servers reach {join(lay.address("store", 1))}.')
+            else:
+                self._warn(f'The API server does not answer yet; see {lay.log("api-1")}.')
+        return found.tolerance()
+
+    def _warn(self, text: str) -> None:
+        if text != self._warning:
+            self._warning = text
+            say(f'! {text}')
+
+    async def _invite(self, client: Client) -> None:
+        lay = self._layout
+        for role, what in (('server', 'a server'), ('agent', 'a machine that only runs pods')):
+            token = await tokens.create(client, seconds(TTLS[role]), f'for {role}s', lay if role == 'server' else None)
+            command = tokens.join_command(lay.api_urls()[0], token)
+            say(f'\nTo add {what}, run this there and enter the token (valid for {TTLS[role]}):')
+            say(f'  {command} --token-file -\n  {token.text}')

@@ -1,0 +1,101 @@
+"""Turn a directory into a further machine of a cluster. The layout is saved last, so a failed join can be repeated."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from kclient.api import Client
+from kclient.errors import Forbidden, NotFound
+from kcore import __version__
+from kcore.contracts.private import machine_address
+from kcore.env import Env
+from kcore.meta.gvk import NODES, SECRETS
+from knode.agent.discovery import Discovery
+from kubeling.cluster.lifecycle.cluster import check_storage
+from kubeling.cluster.machines import keys, members, retirement, split
+from kubeling.cluster.machines.duties import GENERATION_FILE
+from kubeling.cluster.machines.plan import credentials
+from kubeling.cluster.machines.roster import Roster, verified
+from kubeling.cluster.machines.sealing import Unreadable
+from kubeling.cluster.machines.settings import Options
+from kubeling.cluster.machines.versions import Release, obstacle
+from kubeling.cluster.settings import network
+from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+
+NEW_TOKEN = '`kctl token create --role server` on a server prints a new one'  # noqa: S105 — a hint
+
+
+async def join(base: Layout, options: Options, found: Discovery, env: Env, *, server: bool) -> MachineLayout:
+    """Join this machine to a cluster. Raises ClusterError, JoinError, ClientError."""
+    roster = verified(found.data, found.authority.decode())
+    if roster is None:
+        raise ClusterError('that cluster was not started by `kctl server`, so no server can join it.')
+    base = replace(base, name=roster.name, port_base=roster.port_base, machine_programs=roster.machine_programs)
+    base = replace(base, **{name: getattr(roster, name) for name in network.FIXED})
+    if have := network.conflict(base, **{name: getattr(options, name) for name in network.FIXED}):
+        raise ClusterError(f'that cluster has {have}; join it without the option.')
+    if options.machine_programs not in (None, roster.machine_programs):
+        raise ClusterError(
+            f'that cluster has --machine-programs {roster.machine_programs}; join it without the option.'
+        )
+    async with Client(found.access, env, user_agent='kctl/join') as client:
+        shared = await _shared_keys(client, found, roster) if server else None
+        if shared is not None:
+            if bool(shared.storage) == any(other.member for other in roster.servers.values()):
+                raise ClusterError(f'the store has moved since this token was made; {NEW_TOKEN}.')
+            if options.storage and not shared.storage:
+                raise ClusterError('that cluster has its own store; join it without --storage.')
+            options = replace(options, storage=options.storage or shared.storage or None)
+        layout = options.new_machine(base, env, server=server, peer=roster.api(next(iter(roster.servers.values()))))
+        check_version(layout, roster)
+        await _check_name(client, layout, roster)
+    check_storage(layout, env, new=False)
+    roster.save(layout, env)
+    if shared is None:
+        await credentials(layout, env).request(found)
+        env.disk.replace(layout.pki / GENERATION_FILE, roster.keys.encode())
+    else:
+        shared.install(layout.pki, env)
+        if layout.stores:
+            layout = await members.enrol(layout, env)
+    layout.save(env)
+    env.disk.remove(layout.data / retirement.FILE)
+    split.save(layout, env, ())
+    return layout
+
+
+def check_version(layout: MachineLayout, roster: Roster) -> None:
+    servers = (Release(name, server.version, True) for name, server in roster.servers.items())
+    if why := obstacle(Release(layout.machine, __version__, layout.is_server), servers):
+        raise ClusterError(f'{why}.')
+
+
+async def _shared_keys(client: Client, found: Discovery, roster: Roster) -> keys.SharedKeys:
+    token = found.token
+    if not token.key:
+        raise ClusterError(f'this token is for agents only; {NEW_TOKEN}.')
+    try:
+        secret = await client.get(SECRETS, keys.secret_name(token.id), keys.NAMESPACE)
+        shared = keys.SharedKeys.from_secret(secret, token.key)
+    except (Forbidden, NotFound, Unreadable) as e:
+        raise ClusterError(f"the last part of this token does not unlock the cluster's keys; {NEW_TOKEN}.") from e
+    if shared.generation != roster.keys:
+        raise ClusterError(f"the cluster's keys were rotated after this token was created; {NEW_TOKEN}.")
+    return shared
+
+
+async def _check_name(client: Client, layout: MachineLayout, roster: Roster) -> None:
+    """Refuse a name that is taken. A Node of this name and address is an earlier installation on this machine."""
+    for name, server in roster.servers.items():
+        if server.ip == layout.ip:
+            raise ClusterError(f'{layout.ip} belongs to the server {name}; `kctl machines remove {name}` frees it.')
+    name = layout.machine
+    try:
+        address = roster.servers[name].ip if name in roster.servers else machine_address(await client.get(NODES, name))
+    except NotFound:
+        return
+    if address != layout.ip:
+        raise ClusterError(
+            f'the name {name} is taken by the machine at {address}; '
+            f'give another --name, or run `kctl machines remove {name}` on a server.'
+        )

@@ -1,0 +1,230 @@
+"""Start a machine, from whatever its directory holds, and supervise it until it is stopped."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from kcore.env import Env
+from kcore.features.choice import Wish
+from knode.agent.discovery import Invitation, JoinError, authority_of, cluster_info, discover, fingerprints
+from kubeling.cluster import release
+from kubeling.cluster.directory import claims, clusters, hints, intact
+from kubeling.cluster.directory.clusters import SUPERVISOR
+from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.stopping import stop_leftovers
+from kubeling.cluster.lifecycle.cluster import check_storage
+from kubeling.cluster.machines import founding, greeting, joining, members, programs, retirement, split
+from kubeling.cluster.machines.coordinator import listen
+from kubeling.cluster.machines.decision import (
+    Asked,
+    AskServers,
+    Create,
+    Found,
+    Heard,
+    Join,
+    LocalCluster,
+    Machine,
+    NoLayout,
+    Recover,
+    Refuse,
+    Restart,
+    StayRetired,
+    TakeOver,
+    decide,
+)
+from kubeling.cluster.machines.greeting import say
+from kubeling.cluster.machines.plan import credentials, load_machine, plan_of
+from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
+from kubeling.cluster.machines.roster import Roster, survey
+from kubeling.cluster.machines.settings import Options, check_addresses, how_to_move, own_addresses, source_address
+from kubeling.cluster.machines.supervisor import LISTENER_VARIABLE, MachineSupervisor
+from kubeling.cluster.machines.upkeep import MachineUpkeep
+from kubeling.cluster.settings import configfile
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.supervisor.pods import stop_pods
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Start(Asked):
+    """A command line of `kctl server` or `kctl agent`."""
+
+    data: Path
+    options: Options
+    token: Callable[[], str] = str
+    """Returns the join token. It is called only if the machine has to join."""
+    wish: Wish = field(default_factory=Wish)
+
+
+def run(start: Start, env: Env) -> None:
+    """Start the machine and supervise it. Raises ClusterError."""
+    with contextlib.ExitStack() as locked:
+        if inherited := os.environ.pop(LISTENER_VARIABLE, ''):
+            layout = load_machine(start.data, env)
+        else:
+            locked.enter_context(exclusive(Layout(start.data), env, say))
+            require_stopped(start.data, env)
+            is_new = Layout.load(start.data, env) is None and not start.urls
+            if not start.urls:
+                release.checked(Layout(start.data), start.wish, env, new=is_new)
+            layout = _prepare(start, env)
+            if layout.is_server:
+                release.leave(layout, start.wish, env, new=is_new)
+        plan = plan_of(layout, env)
+        plan.prepare()
+        if not inherited:
+            configfile.check(layout.data, plan.components(), env)
+        with (
+            claims.held(layout, env),
+            clusters.post(layout, SUPERVISOR, env),
+            listen(layout, int(inherited) if inherited else None) as listener,
+        ):
+            locked.close()
+            if not inherited:
+                greeting.start(layout, env)
+            _supervise(
+                layout, listener.fileno(), env, named=() if start.server else start.urls, resumed=bool(inherited)
+            )
+    if retirement.reason(layout, env) == retirement.REMOVED:
+        say(retirement.finish(layout, env))
+    elif retirement.reason(layout, env):
+        raise retirement.Retired(retirement.finish(layout, env))
+
+
+def require_stopped(data: Path, env: Env) -> None:
+    """Raise ClusterError if the machine runs, and end the components that have outlived a killed supervisor."""
+    layout = Layout.load_or_default(data, env)
+    for process in clusters.of(layout, env).values():
+        raise ClusterError(f'{data} is in use by process {process.pid}; `{hints.cluster(layout, "down")}` stops it.')
+    stop_leftovers(layout, (c.name for c in everyone(layout)), env)
+
+
+def _look(data: Path, env: Env, heard: Heard | None) -> Found:
+    """Find out what the data directory holds. Raises ClusterError if cluster.json is damaged."""
+    match Layout.load(data, env):
+        case MachineLayout() as layout:
+            certified = layout.is_server or credentials(layout, env).good()
+            return Machine(
+                layout, retirement.reason(layout, env), None if certified else env.clock.wall().date(), heard
+            )
+        case Layout() as layout:
+            return LocalCluster(layout)
+    was_machine = bool(intact.remains(data)) and env.disk.exists(data / ROSTER_FILE)
+    return NoLayout(Layout(data), intact.obstacle(data, env), was_machine)
+
+
+def _prepare(start: Start, env: Env, heard: Heard | None = None) -> MachineLayout:
+    """Carry out the decision. Each branch saves the layout last, so an interrupted start can be repeated."""
+    match decide(_look(start.data, env, heard), start):
+        case Create():
+            return founding.new_cluster(start.data, start.options, env)
+        case Join() as join:
+            return asyncio.run(_join(join, start, env))
+        case TakeOver(old):
+            stop_pods(old.data, (c.name for c in everyone(old) if c.role == 'node'), env)
+            layout = asyncio.run(founding.take_over(old, start.options, env))
+            say(f'✓ took over the cluster in {old.data}; its pods and volumes are now on the node {layout.machine}')
+            return layout
+        case Recover(old):
+            layout = asyncio.run(founding.recover(old, start.options, env))
+            say(f'✓ this is the only server now; the store as it was is kept in {old.store_data(1)}')
+            return layout
+        case AskServers(layout):
+            return _prepare(start, env, asyncio.run(_refresh(layout, start.urls, env)))
+        case Restart(layout, answers):
+            return asyncio.run(_restart(layout, answers, start, env))
+        case StayRetired(layout):
+            raise retirement.Retired(retirement.finish(layout, env))
+        case Refuse(why):
+            raise ClusterError(why)
+
+
+async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
+    if join.only_its_own:
+        await _check_authority(join.defaults, Roster.load(join.defaults, env), start.urls, env)
+    found = await discover(Invitation(start.urls, start.token()), env)
+    layout = await joining.join(join.defaults, start.options, found, env, server=start.server)
+    release.forget(layout, env)
+    say(f'✓ joined the cluster at {start.urls[0]}')
+    return layout
+
+
+async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) -> MachineLayout:
+    roster = Roster.load(layout, env)
+    storage, layout = layout.storage, _updated(layout, start.options, heard)
+    if layout.storage != storage:  # otherwise a server also starts while etcd is down
+        check_storage(layout, env, new=False)
+    check_addresses(layout)
+    start.options.check_backups(layout, env)
+    joining.check_version(layout, roster)
+    if layout.stores and intact.is_lost(layout, 1, env):
+        layout = await members.enrol(layout, env)  # under its old id, an empty member could vote twice
+    layout = programs.at_start(layout, roster, env, given=start.options.machine_programs is not None)
+    layout.save(env)
+    return layout
+
+
+def _updated(saved: MachineLayout, options: Options, heard: Heard) -> MachineLayout:
+    """The saved layout with the new options.
+
+    An agent that has lost its address takes the one that reaches a server. Raises ClusterError.
+    """
+    layout = options.applied(saved)
+    if layout.ip not in own_addresses():
+        if layout.is_server:
+            raise ClusterError(
+                f'this server does not have its address {layout.ip}; restore that, or {how_to_move(layout)}'
+            )
+        if options.address is None and heard.server is not None:
+            layout = replace(layout, ip=source_address(heard.server))
+    if layout.ip != saved.ip:
+        say(f'✓ {layout.machine} moves from {saved.ip} to {layout.ip}')
+    if layout.taints != saved.taints and not layout.is_server:
+        raise ClusterError("an agent's --node-taint applies when it joins; `kubectl taint` changes its taints later.")
+    return layout
+
+
+async def _refresh(layout: MachineLayout, urls: tuple[str, ...], env: Env) -> Heard:
+    """Learn what has happened while the machine was off."""
+    known = Roster.load(layout, env)
+    answers = await survey({*urls, *known.urls(without=layout.machine)}, known.authority, env)
+    if urls and layout.is_server and not answers and list(known.servers) == [layout.machine]:
+        raise ClusterError(
+            f'{layout.data} holds a cluster of its own; start it without --join, or name another --data-dir.'
+        )
+    if urls and not answers.keys() & urls:
+        await _check_authority(layout, known, urls, env)
+    latest = split.choose(known, answers, named=urls, recorded=bool(split.load(layout, env)))
+    if latest.epoch != known.epoch:
+        if layout.is_server and urls:  # nothing changes unless its token is accepted
+            return Heard(changes_sides=True)
+        split.save(layout, env, ())
+    if why := retirement.verdict(layout, known, latest):
+        retirement.record(layout, env, why)
+    else:
+        latest.save(layout, env)
+    return Heard(next((latest.api(s) for s in latest.servers.values() if latest.url(s) in answers), None))
+
+
+async def _check_authority(layout: Layout, known: Roster, urls: tuple[str, ...], env: Env) -> None:
+    with contextlib.suppress(JoinError):  # a machine also starts while that server is down
+        data, _ = await cluster_info(urls, env)
+        if set(fingerprints(authority_of(data.get('kubeconfig', '')))).isdisjoint(
+            fingerprints(known.authority.encode())
+        ):
+            raise ClusterError(
+                f'{layout.data} belongs to another cluster: {urls[0]} has a different certificate authority; '
+                'name another --data-dir.'
+            )
+
+
+def _supervise(layout: MachineLayout, listener: int, env: Env, *, named: tuple[str, ...], resumed: bool) -> None:
+    upkeep = MachineUpkeep(layout, env, listener=listener, named=named)
+    MachineSupervisor(
+        layout, upkeep.components(), env, upkeep.report, upkeep, kept=(listener,), listener=listener, resumed=resumed
+    ).run()

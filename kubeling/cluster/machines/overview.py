@@ -1,0 +1,191 @@
+"""The state of every machine as one server sees it, and which failures the cluster would survive.
+
+Store members and API servers are asked one by one, so the overview also works after the majority is lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from itertools import combinations
+
+from kcore.env import Env
+from kcore.meta.gvk import NODES, PODS
+from kcore.meta.objects import Obj, get_path, is_pod_finished, name_of
+from kstore.datadir import damage
+from kstore.errors import StoreError
+from kubeling.cluster.machines import split
+from kubeling.cluster.machines.members import CONNECT_S, Status, promotions, store_client
+from kubeling.cluster.machines.plan import api_client
+from kubeling.cluster.machines.probe import Contact, probe
+from kubeling.cluster.machines.roster import Roster, newest, survey
+from kubeling.cluster.machines.versions import Release
+from kubeling.cluster.reports.status import LEASE_OF, lease_holder
+from kubeling.cluster.settings.layout import MachineLayout
+
+POLL_S = 0.25
+DISABLING = frozenset({'DISK_FULL', 'CORRUPT'})
+"""Alarms of a member that cannot help to commit."""
+
+
+@dataclass(slots=True)
+class Overview:
+    roster: Roster
+    stores: dict[str, Status] = field(default_factory=dict)
+    """The status of each store member that answered, by server."""
+    apis: set[str] = field(default_factory=set)
+    """The servers whose API answered."""
+    silent: dict[str, Contact] = field(default_factory=dict)
+    """By server: what a connection tells about the members that did not answer."""
+    rivals: set[str] = field(default_factory=set)
+    """Servers that have become a separate cluster; see `split`."""
+    manager: str | None = None
+    nodes: dict[str, Obj] = field(default_factory=dict)
+    pods: Counter[str] = field(default_factory=Counter)
+
+    @property
+    def membership(self) -> Status:
+        """The status of the best informed member."""
+        nothing: Status = {'voters': [s.member for s in self.roster.servers.values() if s.member], 'leader': 0}
+        return max(self.stores.values(), key=lambda status: status['applied_index'], default=nothing)
+
+    @property
+    def leader(self) -> str | None:
+        return next((name for name, s in self.stores.items() if s['leader'] == s['member']), None)
+
+    @property
+    def voting(self) -> list[str]:
+        """The servers whose member answers and has a vote."""
+        return sorted(name for name, s in self.stores.items() if s['member'] in self.membership['voters'])
+
+    @property
+    def spare(self) -> int:
+        """How many more voters may fail; negative after the majority is lost. With an external store: API servers."""
+        if not self.membership['voters']:
+            return len(self.apis) - 1
+        failures = (names for count in range(len(self.voting) + 1) for names in combinations(self.voting, count))
+        return next(len(names) for names in failures if not self.commits_without(names)) - 1
+
+    def commits_without(self, failed: Collection[str], *, removed: bool = False) -> bool:
+        """Whether one of the other voters, as the leader, would reach a majority that can write.
+
+        removed: the failed ones also lose their votes.
+        """
+        able = [n for n in self.voting if n not in failed and DISABLING.isdisjoint(self.stores[n]['alarms'])]
+        majority = (len(self.membership['voters']) - (len(failed) if removed else 0)) // 2 + 1
+        return any(sum(self._linked(one, other) for other in able) >= majority for one in able)
+
+    def _linked(self, one: str, other: str) -> bool:
+        """Whether two servers' members reach each other. One of release 0.2 does not report whom it reaches."""
+        pairs = ((self.stores[a], self.stores[b]['member']) for a, b in ((one, other), (other, one)))
+        return one == other or all(member in status.get('reaches', [member]) for status, member in pairs)
+
+    def settled(self, layout: MachineLayout) -> bool:
+        """Whether this server's API answers, the leader replicates to its member, and no promotion is due."""
+        if layout.machine not in self.apis or not layout.stores:
+            return layout.machine in self.apis
+        leader, member = self.stores.get(self.leader or ''), layout.member(1)
+        return leader is not None and member in (leader['member'], *leader['active']) and not promotions(leader)
+
+    def releases(self) -> list[Release]:
+        servers = self.roster.servers
+        found = [Release(name, server.version, True) for name, server in sorted(servers.items())]
+        for name in sorted(self.nodes.keys() - servers.keys()):
+            version = (get_path(self.nodes[name], 'status.nodeInfo.kubeletVersion') or '').partition('-kubeling.')[2]
+            found.append(Release(name, version, False))
+        return found
+
+    def tolerance(self) -> str:
+        """What may fail now; then a line for each fault, and advice."""
+        voters, up = len(self.membership['voters']), len(self.voting)
+        if not voters:
+            return f'The store is external. {len(self.apis)} of {len(self.roster.servers)} API servers answer.'
+        faults = list(self.faults())
+        if up <= voters // 2:
+            head = f'This server reaches {up} of {voters} voting members, which is no majority.'
+            return '\n'.join((head, *faults, *self._without_majority()))
+        if self.spare < 0:
+            head = f'The store cannot commit, although {up} of {voters} voting members answer.'
+        elif self.spare:
+            some = 'one server' if self.spare == 1 else f'{self.spare} servers'
+            head = f'Any {some} may fail now: {up} of {voters} voting members answer.'
+        else:
+            needed = ' or '.join(name for name in self.voting if not self.commits_without([name]))
+            head = f'The API stops if {needed} fails.' + ('' if faults else ' Three servers survive the loss of one.')
+        return '\n'.join((head, *faults))
+
+    def faults(self) -> Iterator[str]:
+        for name, contact in sorted(self.silent.items()):
+            yield f'  {name}: {contact.problem or "its store member accepts connections, but gives no status"}.'
+            if name in self.apis and 'refuses' in contact.problem:
+                yield '    If `kctl cluster status` there reports damage, run `kctl cluster replace store-1` there.'
+        for name in sorted(self.rivals):
+            yield f'  {name}: it is a separate cluster.'
+        for name in self.voting:
+            for alarm in sorted(DISABLING.intersection(self.stores[name]['alarms'])):
+                yield f'  {name}: its store member has the alarm {alarm}; `kctl help operations` has the remedy.'
+        for one, other in combinations(self.voting, 2):
+            if not self._linked(one, other):
+                yield f'  {one} and {other}: their store members do not reach each other.'
+
+    def _without_majority(self) -> Iterator[str]:
+        """The advice when no majority answers. A server that is cut off sees the same as one whose peers are lost."""
+        if self.apis:
+            yield f'The API still answers at {min(self.apis)}, so the cluster has a majority.'
+        elif self.rivals:
+            yield f'{min(self.rivals)} has been recovered already.'
+        elif any(contact.expires for contact in self.silent.values()):
+            yield 'Pods keep running. A member that runs is not lost, so mend the fault above instead of recovering.'
+        else:
+            yield 'Pods keep running. The others may still work without this server: run `kctl machines` there first.'
+            if self.voting:
+                yield f'Only if they are lost for good, stop {self.voting[0]} and run `kctl server --recover` there.'
+                yield 'That loses the writes which it has not received.'
+
+
+async def servers(layout: MachineLayout, env: Env) -> Overview:
+    """The overview without Nodes and pods."""
+    known = Roster.load(layout, env)
+    found = Overview(known)
+
+    async def ask(name: str) -> None:
+        address = known.store(known.servers[name])
+        with contextlib.suppress(StoreError):
+            async with store_client(layout, [address], env, CONNECT_S) as store:
+                found.stores[name] = await store.status()
+            return
+        damaged = damage(layout.store_data(1), env.disk) if name == layout.machine else ''
+        found.silent[name] = Contact(damaged.rstrip('.')) if damaged else await probe(address, env)
+
+    members = asyncio.gather(*map(ask, known.servers if layout.stores else ()))
+    answers, _ = await asyncio.gather(survey(known.urls(), known.authority, env), members)
+    found.roster = roster = newest(known, *(r for r in answers.values() if r and r.epoch == known.epoch))
+    found.rivals = split.rivals(roster, answers, split.load(layout, env))
+    found.apis = {name for name, server in roster.servers.items() if roster.url(server) in answers} - found.rivals
+    found.silent = {
+        name: contact for name, contact in found.silent.items() if name in roster.servers.keys() - found.rivals
+    }
+    return found
+
+
+async def settled(layout: MachineLayout, env: Env, timeout_s: float) -> Overview:
+    """The overview once this server serves and its member has settled, or after that time."""
+    deadline = env.clock.monotonic() + timeout_s
+    while not (found := await servers(layout, env)).settled(layout) and env.clock.monotonic() < deadline:  # noqa: ASYNC110
+        await asyncio.sleep(POLL_S)
+    return found
+
+
+async def gather(layout: MachineLayout, env: Env) -> Overview:
+    """The whole overview, with Nodes and pods. It can only be gathered on a server."""
+    found = await servers(layout, env)
+    if found.apis:
+        async with api_client(layout, env) as client:
+            found.nodes = {name_of(node): node for node in (await client.list(NODES)).items}
+            pods = (await client.list(PODS)).items
+        found.pods.update(pod['spec'].get('nodeName') for pod in pods if not is_pod_finished(pod))
+        found.manager = await lease_holder(layout, LEASE_OF['manager-leader'], env)
+    return found

@@ -1,0 +1,139 @@
+"""The certificates and flags of one machine: those of a local cluster, with the addresses from the roster."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+from kclient.api import Client
+from kclient.kubeconfig import load
+from kcore import __version__
+from kcore.contracts.revocation import SERVER_GROUP
+from kcore.env import Env
+from knode.agent.join import Credentials
+from knode.node.linux import userns
+from kubeling.cluster.machines import keys
+from kubeling.cluster.machines.roster import UID_LABEL, Roster, Server
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, join
+
+
+def entry(layout: MachineLayout) -> Server:
+    """A server's line of the roster."""
+    return Server(uid=layout.uid, ip=layout.ip, member=layout.member(1) if layout.stores else 0, version=__version__)
+
+
+def credentials(layout: MachineLayout, env: Env) -> Credentials:
+    """An agent's credentials."""
+    return Credentials(env, layout.data, layout.machine, layout.ip)
+
+
+def api_client(layout: MachineLayout, env: Env) -> Client:
+    """An API client: an administrator's on a server, and the node's on an agent."""
+    return Client(load(layout.kubeconfig, env), env, user_agent=f'kctl/{layout.machine}')
+
+
+def load_machine(data: Path, env: Env) -> MachineLayout:
+    """The saved layout of a machine's directory. Raises ClusterError."""
+    layout = Layout.load(data, env)
+    if layout is None:
+        raise ClusterError(f'neither `kctl server` nor `kctl agent` has run in {data}; name its --data-dir.')
+    if not isinstance(layout, MachineLayout):
+        raise ClusterError(f'{data} belongs to `kctl cluster up`, and this command is for machines of `kctl server`.')
+    return layout
+
+
+def require_server(layout: Layout) -> None:
+    if not layout.is_server:
+        raise ClusterError(f'{layout.node_name(1)} is an agent; run this command on a server.')
+
+
+def plan_of(layout: Layout, env: Env) -> Plan:
+    if not layout.has_peers:
+        return Plan(layout, env)
+    return (ServerPlan if layout.is_server else AgentPlan)(layout, env)
+
+
+class _MachinePlan(Plan):
+    _layout: MachineLayout
+
+    def _node_flags(self, n: int) -> dict[str, str]:
+        lay = self._layout
+        flags = super()._node_flags(n) | {
+            'healthz-listen': join((LOCALHOST, lay.agent_port(HEALTHZ_PORT))),
+            'api-balancer': join(lay.address('coordinator', 1)),
+            'take-over': '',
+            'labels': f'{lay.labels},{UID_LABEL}={lay.uid}',
+        }
+        if taints := lay.node_taints:
+            flags['register-with-taints'] = ','.join(taints)
+        if lay.disable_agent:
+            flags['pods'] = '0'
+        if lay.network:
+            flags['machine-network'] = lay.network
+        # A pod that listened on 0.0.0.0 of the machine would answer for the pods of other machines.
+        if not lay.is_private and 'KNODE_POD_NETWORK' not in os.environ and userns.available():
+            flags['pod-network'] = 'own'
+        return flags
+
+
+class AgentPlan(_MachinePlan):
+    """The plan of an agent, which has no authority and requests its certificates from the cluster."""
+
+    def prepare(self) -> None:
+        lay = self._layout
+        for folder in (lay.data / 'logs', lay.data / 'run', lay.manifests(1)):
+            self._env.disk.mkdir(folder)
+        credentials(lay, self._env).write_kubeconfig(lay.api_urls())
+
+    def _node_pair(self, n: int) -> tuple[Path, Path]:
+        return credentials(self._layout, self._env).pair('serving')
+
+    def _node_flags(self, n: int) -> dict[str, str]:
+        return super()._node_flags(n) | {'kubeconfig': str(self._layout.kubeconfig)}
+
+
+class ServerPlan(_MachinePlan):
+    _keys = tuple(name for name in keys.FILES if not name.endswith('-bridge.crt'))
+
+    @cached_property
+    def _authority(self) -> Authority:
+        return Authority(self._pki, self._env, group=SERVER_GROUP + self._layout.uid)
+
+    @cached_property
+    def _roster(self) -> Roster:
+        roster = Roster.load(self._layout, self._env)
+        roster.servers[self._layout.machine] = entry(self._layout)
+        return roster
+
+    def members(self) -> dict[int, tuple[str, int]]:
+        return {server.member: self._roster.store(server) for server in self._roster.servers.values()}
+
+    def _admin_urls(self) -> list[str]:
+        return [self._layout.api_urls()[-1], *self._roster.urls()]
+
+    def _public_urls(self) -> list[str]:
+        return self._roster.urls()
+
+    def _store_flags(self, n: int) -> dict[str, str]:
+        flags = super()._store_flags(n) | {'cluster': self._roster.cluster}
+        if len(self.members()) == 1:
+            del flags['join']
+        return flags
+
+    def store_url(self) -> str:
+        return f'{super().store_url()}&discover=true&cluster={self._roster.cluster}'
+
+    def _api_flags(self, n: int) -> dict[str, str]:
+        return super()._api_flags(n) | {'keep-stored-templates': ''}
+
+    def _manager_flags(self, n: int) -> dict[str, str]:
+        return super()._manager_flags(n) | {'identity': self._layout.machine}
+
+    def _api(self, n: int) -> Leaf:
+        lay, leaf = self._layout, super()._api(n)
+        return replace(leaf, serves=(*leaf.serves, lay.machine, lay.ip, *lay.tls_sans))

@@ -1,0 +1,50 @@
+"""`--machine-programs` is one setting for the whole cluster.
+
+The roster has the cluster's value, and each layout the value that its machine runs with. A server that is started with
+another value announces it in the roster. The other machines then restart the components that enforce it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import replace
+from pathlib import Path
+
+from kcore.env import Env
+from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.processes import running
+from kubeling.cluster.machines.plan import load_machine
+from kubeling.cluster.machines.roster import Roster
+from kubeling.cluster.settings.layout import MachineLayout
+
+
+def _marker(layout: MachineLayout) -> Path:
+    """The marker file that exists from a start with the option until the published roster has its value."""
+    return layout.data / 'run' / 'announce-machine-programs'
+
+
+def is_pending(layout: MachineLayout, env: Env) -> bool:
+    return env.disk.exists(_marker(layout))
+
+
+def announced(layout: MachineLayout, env: Env) -> None:
+    if is_pending(layout, env):
+        env.disk.remove(_marker(layout))
+
+
+def at_start(layout: MachineLayout, roster: Roster, env: Env, *, given: bool) -> MachineLayout:
+    if given:
+        env.disk.mkdir(_marker(layout).parent)
+        env.disk.replace(_marker(layout), b'')
+    return layout if is_pending(layout, env) else replace(layout, machine_programs=roster.machine_programs)
+
+
+def follow(layout: MachineLayout, roster: Roster, env: Env) -> None:
+    """Apply the roster's value in a running machine. Pods keep running."""
+    if is_pending(layout, env) or load_machine(layout.data, env).machine_programs == roster.machine_programs:
+        return
+    with contextlib.suppress(BlockingIOError), exclusive(layout, env, wait=False):  # else at the next call
+        replace(load_machine(layout.data, env), machine_programs=roster.machine_programs).save(env)
+        for name in ('api-1', 'node-1'):
+            if process := running(layout, name, env):
+                process.terminate()

@@ -1,0 +1,196 @@
+"""The roster: which servers the cluster has, which machines were removed, and which keys are current.
+
+It is an entry of the public ConfigMap kube-public/cluster-info, so that new and removed machines can read it too. Only
+servers can change it, because it is signed with the key of the cluster's authority. Each machine saves the newest
+roster that it has seen, and starts from that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from pydantic import BaseModel
+
+from kclient.api import Client
+from kclient.blocking.jointokens import ROSTER_ENTRY, description
+from kclient.errors import ClientError, NotFound
+from kclient.kubeconfig import ClientConfig
+from kclient.retry import retry_on_conflict
+from kcore.contracts.jointoken import SIGNATURE, detached_signature
+from kcore.env import Env
+from kcore.meta.gvk import CONFIGMAPS, SECRETS
+from kcore.statefile import seal, unseal
+from kubeling.cluster.pki.certificates import Authority, signed_by
+from kubeling.cluster.settings.layout import LOOPBACK, PORTS, ClusterError, Layout
+
+NAMESPACE, NAME = 'kube-public', 'cluster-info'
+FILE = 'roster.json'
+UID_LABEL = 'kubeling.dev/machine-uid'
+KEYS_ANNOTATION = 'kubeling.dev/keys-generation'
+"""The Node annotation with the generation of keys that its machine has installed."""
+ANSWER_S = 4.0
+"""An API server that takes longer to send the roster counts as not answering."""
+REMOVED_MAX = 200
+"""Most removed machines that the roster remembers. The certificates of earlier ones stay revoked."""
+
+
+class Server(BaseModel, extra='allow'):
+    uid: str
+    ip: str
+    member: int = 0
+    """The Raft id of the server's store member; 0 with an external store."""
+    version: str
+
+
+class Roster(BaseModel, extra='allow'):
+    """The cluster's signed list of servers. Unknown fields are kept, since a newer release may have written them."""
+
+    epoch: int
+    """A number that grows when a restore or a recovery starts a new history of the store."""
+    serial: int = 0
+    """A number that grows with every change; 0 if the roster is not published yet."""
+    name: str
+    port_base: int
+    authority: str
+    keys: str
+    """The generation of the shared keys."""
+    servers: dict[str, Server] = {}
+    removed: list[str] = []
+    """The uids of the removed machines."""
+    signals: dict[str, tuple[str, str]] = {}
+    """Server → component and signal: requests of `kctl cluster kill`."""
+    machine_programs: str = 'allow'
+    pod_network: str = LOOPBACK
+    pod_range: str = ''
+    service_range: str = ''
+
+    @property
+    def cluster(self) -> str:
+        """The name of the store's cluster. Members and clients refuse those of another epoch."""
+        return f'kubeling-{self.epoch}'
+
+    @property
+    def order(self) -> tuple[int, int]:
+        return self.epoch, self.serial
+
+    def api(self, server: Server) -> tuple[str, int]:
+        return server.ip, self.port_base + PORTS['api'][0]
+
+    def store(self, server: Server) -> tuple[str, int]:
+        return server.ip, self.port_base + PORTS['store'][0]
+
+    def url(self, server: Server) -> str:
+        return 'https://{}:{}'.format(*self.api(server))
+
+    def urls(self, *, without: str = '') -> list[str]:
+        return [self.url(server) for name, server in self.servers.items() if name != without]
+
+    def save(self, layout: Layout, env: Env) -> None:
+        env.disk.replace(layout.data / FILE, seal(self.model_dump_json(indent=2).encode()))
+
+    @staticmethod
+    def load(layout: Layout, env: Env) -> Roster:
+        """The roster that this machine has saved. Raises ClusterError."""
+        try:
+            return Roster.model_validate(unseal(env.disk.read(layout.data / FILE)))
+        except (FileNotFoundError, ValueError) as e:
+            raise ClusterError(
+                f'{layout.data / FILE} is missing or damaged; copy it from another machine of the cluster. '
+                'If this is its only server, `kctl server --recover` writes a new one.'
+            ) from e
+
+    @staticmethod
+    def of(layout: Layout, env: Env) -> Roster | None:
+        """The saved roster; None for a local cluster. Raises ClusterError."""
+        return Roster.load(layout, env) if layout.has_peers else None
+
+
+def verified(data: Mapping[str, str], authority: str) -> Roster | None:
+    """The roster in the data of cluster-info, if that authority signed it."""
+    signature, _, text = data.get(ROSTER_ENTRY, '').partition('\n')
+    with contextlib.suppress(ValueError):
+        if signed_by(authority.encode(), text.encode(), base64.b64decode(signature)):
+            return Roster.model_validate_json(text)
+    return None
+
+
+def newest(*rosters: Roster | None) -> Roster:
+    return max(filter(None, rosters), key=lambda roster: roster.order)
+
+
+async def change(client: Client, layout: Layout, edit: Callable[[Roster], object] = lambda roster: None) -> Roster:
+    """On a server: edit the roster and publish it. A missing or outdated one is replaced by the saved one."""
+    env = client.env
+
+    async def attempt() -> Roster:
+        try:
+            info = await client.get(CONFIGMAPS, NAME, NAMESPACE)
+        except NotFound:
+            info = await client.create(CONFIGMAPS, {'metadata': {'name': NAME, 'namespace': NAMESPACE}})
+        saved, data = Roster.load(layout, env), info.get('data') or {}
+        published = verified(data, saved.authority)
+        roster = newest(published, saved).model_copy(deep=True)
+        if roster.epoch > saved.epoch:
+            raise ClusterError('the cluster was recovered or restored without this server.')
+        edit(roster)
+        if roster != published:
+            roster.serial += 1
+            text, content = roster.model_dump_json(), description(roster.urls(), roster.authority.encode())
+            signature = base64.b64encode(Authority(layout.pki, env).sign(text.encode())).decode()
+            data |= {ROSTER_ENTRY: f'{signature}\n{text}', 'kubeconfig': content}
+            await client.update(CONFIGMAPS, info | {'data': data | await _token_signatures(client, data)})
+        return roster
+
+    return await retry_on_conflict(env, attempt)
+
+
+async def _token_signatures(client: Client, data: Mapping[str, str]) -> dict[str, str]:
+    """Sign cluster-info with each token at once.
+
+    Waiting for the bootstrap signer would make a joining machine reject it.
+    """
+    found = {}
+    for token_id in (key.removeprefix(SIGNATURE) for key in data if key.startswith(SIGNATURE)):
+        with contextlib.suppress(NotFound):
+            token = await client.get(SECRETS, f'bootstrap-token-{token_id}', 'kube-system')
+            secret = base64.b64decode(token['data']['token-secret']).decode()
+            found[SIGNATURE + token_id] = detached_signature(data['kubeconfig'], token_id, secret)
+    return found
+
+
+class Survey:
+    """Reads the roster from each API server. An answer also proves that the server reaches a majority of the store."""
+
+    def __init__(self, env: Env) -> None:
+        self._env = env
+        self._clients: dict[tuple[str, str], Client] = {}
+
+    async def ask(self, urls: Iterable[str], authority: str) -> dict[str, Roster | None]:
+        """The roster of each server that answered; None for one that has no valid roster."""
+        wanted = {(url, authority) for url in urls}
+        for key in self._clients.keys() - wanted:
+            await self._clients.pop(key).close()
+        for key in wanted - self._clients.keys():
+            self._clients[key] = Client(ClientConfig(key[:1], authority.encode()), self._env, user_agent='kctl')
+        answers: dict[str, Roster | None] = {}
+
+        async def one(url: str) -> None:
+            with contextlib.suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(ANSWER_S):
+                    info: dict[str, Any] = await self._clients[url, authority].get(CONFIGMAPS, NAME, NAMESPACE)
+                answers[url] = verified(info.get('data') or {}, authority)
+
+        await asyncio.gather(*(one(url) for url, _ in wanted))
+        return answers
+
+    async def aclose(self) -> None:
+        await self.ask((), '')
+
+
+async def survey(urls: Iterable[str], authority: str, env: Env) -> dict[str, Roster | None]:
+    async with contextlib.aclosing(Survey(env)) as asking:
+        return await asking.ask(urls, authority)

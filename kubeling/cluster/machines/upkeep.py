@@ -1,0 +1,46 @@
+"""The upkeep of one machine of a cluster of several. Its coordinator renews the certificates."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from kcore.env import Env
+from kubeling.cluster.machines import retirement, split
+from kubeling.cluster.machines.greeting import say
+from kubeling.cluster.machines.plan import load_machine, plan_of
+from kubeling.cluster.settings.components import Component
+from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.supervisor.schedule import Scheduler
+from kubeling.cluster.supervisor.upkeep import Upkeep
+
+
+class MachineUpkeep(Upkeep):
+    def __init__(self, layout: MachineLayout, env: Env, *, listener: int, named: tuple[str, ...]) -> None:
+        """listener, named: the settings of the coordinator with these names."""
+        super().__init__(layout, env)
+        self._coordinator_flags = f'--listener={listener}', f'--named={",".join(named)}'
+        self._backups = Scheduler(layout, env, self.report)
+        self._rivals: set[str] = set()
+
+    def report(self, what: str, component: str, detail: str) -> None:
+        """Print the supervisor's failures, unless they follow from the machine's retirement."""
+        if what not in ('started', 'ready', 'stopped') and not retirement.reason(self._layout, self._env):
+            say(f'! {component} {what}: {detail}')
+
+    def components(self) -> list[Component]:
+        planned = plan_of(load_machine(self._layout.data, self._env), self._env).components()
+        return [replace(c, flags=c.flags + self._coordinator_flags) if c.role == 'coordinator' else c for c in planned]
+
+    def replan(self, component: Component) -> Component:
+        try:
+            if component.role in ('store', 'api', 'node'):
+                return next(c for c in self.components() if c.name == component.name)
+        except (ClusterError, OSError) as e:
+            say(f'! {component.name} keeps its flags: {e}')
+        return component
+
+    def look(self) -> str:
+        before, self._rivals = self._rivals, split.load(self._layout, self._env)
+        for name in sorted(self._rivals - before):
+            say(f'! {split.alarm(name)}')
+        return self._loss() or retirement.reason(self._layout, self._env) or self._backups.tick()

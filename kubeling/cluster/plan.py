@@ -1,0 +1,408 @@
+"""The credentials and flags with which each component of a local cluster runs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime, timedelta
+from functools import cached_property
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import urlencode, urlsplit
+
+from kcore.contracts import simulation
+from kcore.contracts.private import api_address
+from kcore.contracts.users import NODE_USER, NODES_GROUP
+from kcore.env import Env
+from kcore.network.tls import Identity
+from kubeling.cluster.directory import intact
+from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
+from kubeling.cluster.settings import network
+from kubeling.cluster.settings.components import Component, everyone, name_of
+from kubeling.cluster.settings.images import node_flags
+from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, Role, join
+
+if TYPE_CHECKING:
+    from kubeling.cluster.pki.certificates import Authority
+
+SYSTEM_MASTERS = 'system:masters'
+ADMIN = Leaf('admin', 'kubernetes-admin', (SYSTEM_MASTERS,))
+MANAGER = Leaf('controller-manager', 'system:kube-controller-manager')
+SCHEDULER = Leaf('scheduler', 'system:kube-scheduler')
+INGRESS = Leaf('ingress', 'kubeling:ingress')
+SIMULATOR = Leaf('simulator', simulation.USER)
+KUBELET_CLIENT = Leaf('kube-apiserver-kubelet-client', 'kube-apiserver-kubelet-client', (SYSTEM_MASTERS,))
+FRONT_PROXY = Leaf('front-proxy-client', 'front-proxy-client')
+TOKEN_KEY = 'sa'  # noqa: S105 — a name
+"""Name of the key file of service account tokens."""
+SECRET_KEYS = 'encryption.keys'  # noqa: S105 — a name
+"""Name of the file of keys that seal Secrets at rest."""
+STORE_CLIENT = Leaf('kube-apiserver-store-client', 'kube-apiserver-store-client')
+SHUTDOWN_GRACE_S = 5.0
+"""The grace period of a stopped machine's pods. With the agent's final reports it is less than the supervisor's."""
+
+
+def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
+    """The flags of an API server that shares a port with others.
+
+    With `--api-processes` each has its own audit log, or they would rotate each other's away.
+    """
+    if layout.in_terminals:
+        return {'common-listen': join(layout.common_api)}
+    if not layout.shared_api_port:
+        return {}
+    flags = {'permit-port-sharing': ''}
+    audit_log = os.environ.get('KAPI_AUDIT_LOG_PATH')
+    if n > 1 and audit_log and audit_log != '-':
+        flags['audit-log-path'] = f'{audit_log}-{n}'
+    return flags
+
+
+def _programs_flag(layout: Layout) -> dict[str, str]:
+    """The flag for `--machine-programs`. `allow` is the default and is left out, so that it overrides no variable."""
+    return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
+
+
+def _devices_flag(layout: Layout) -> dict[str, str]:
+    return {'devices': ','.join(layout.devices)} if layout.devices else {}
+
+
+def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
+    host, port = layout.address('api', n)
+    private = layout.is_private and host == LOCALHOST
+    return {'advertise': f'{api_address(IPv4Network(layout.pod_range))}:{port}'} if private else {}
+
+
+def _private_flag(layout: Layout) -> dict[str, str]:
+    return {'private-ranges': f'{layout.pod_range},{layout.service_range}'} if layout.is_private else {}
+
+
+def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
+    """Where the components besides the node agents listen."""
+    if layout.in_terminals:
+        yield layout.common_api
+    for component in everyone(layout):
+        if component.role not in ('node', 'simulator'):
+            yield layout.address(component.role, component.number)
+        if component.role == 'store':
+            yield layout.store_http(component.number)
+
+
+def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
+    return {
+        'kubeconfig': str(lay.pki / f'{SIMULATOR.name}.kubeconfig'),
+        'nodes': str(lay.simulated_nodes),
+        'number': str(n),
+        **({'taint': ''} if lay.nodes else {}),
+        **_devices_flag(lay),
+    }
+
+
+def _open_authority(folder: Path, env: Env, **names: str) -> Authority:
+    from kubeling.cluster.pki.certificates import Authority  # noqa: PLC0415 — a supervisor's forks would inherit `cryptography`
+
+    return Authority(folder, env, **names)
+
+
+class Plan:
+    """Makes the certificates and kubeconfigs of a layout and the components' flags."""
+
+    _keys: tuple[str, ...] = ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS)
+    """The files of `pki` that cannot be made again."""
+
+    def __init__(self, layout: Layout, env: Env) -> None:
+        self._layout = layout
+        self._env = env
+        self._ca = str(layout.pki / 'ca.crt')
+        self._anew = False
+
+    @cached_property
+    def _pki(self) -> Path:
+        """The directory of keys. Only a new cluster gets new ones, which would void Secrets and credentials."""
+        lay, disk = self._layout, self._env.disk
+        lost = [name for name in self._keys if not (disk.exists(lay.pki / name) and disk.read(lay.pki / name))]
+        if lost and disk.exists(lay.data / 'cluster.json'):
+            raise ClusterError(
+                f'{lay.pki} has lost {", ".join(lost)}; put the files back'
+                f'{" or copy them from another server" * lay.has_peers}, or {intact.RESTORE}.'
+            )
+        return lay.pki
+
+    @cached_property
+    def _authority(self) -> Authority:
+        return _open_authority(self._pki, self._env)
+
+    @cached_property
+    def _front_proxy(self) -> Authority:
+        return _open_authority(self._pki, self._env, name='front-proxy-ca', common_name='front-proxy-ca')
+
+    @cached_property
+    def _store_authority(self) -> Authority:
+        """The store's own authority. The cluster's signs users and nodes, which must not reach the store."""
+        return _open_authority(self._pki, self._env, name='store-ca', common_name='store-ca')
+
+    def prepare(self) -> None:
+        """Write all files that the components will read."""
+        for folder in ('logs', 'run'):
+            self._env.disk.mkdir(self._layout.data / folder)
+        for n in range(1, self._layout.nodes + 1):
+            self._env.disk.mkdir(self._layout.manifests(n))
+        if not self._env.disk.exists(self._layout.data / 'cluster.json'):
+            for n in range(1, self._layout.stores + 1):
+                intact.mark_new(self._layout, n, self._env)
+        for authority, leaf in self._leaves():
+            authority.ensure(leaf, anew=self._anew)
+        self._authority.signing_key(TOKEN_KEY)
+        self._authority.secret_keys(SECRET_KEYS)
+        self._write_kubeconfig(ADMIN, people=True)
+        for leaf in self._clients():
+            self._write_kubeconfig(leaf)
+
+    def _clients(self) -> tuple[Leaf, ...]:
+        """Components that are clients of the API."""
+        simulator = (SIMULATOR,) if self._layout.simulators else ()
+        return MANAGER, SCHEDULER, INGRESS, *simulator, *(self._node(n) for n in range(1, self._layout.nodes + 1))
+
+    def _leaves(self) -> Iterator[tuple[Authority, Leaf]]:
+        for leaf in (ADMIN, *self._clients(), KUBELET_CLIENT):
+            yield self._authority, leaf
+        for n in range(1, self._layout.apis + 1):
+            yield self._authority, self._api(n)
+        yield self._front_proxy, FRONT_PROXY
+        for leaf in (STORE_CLIENT, *(self._store(n) for n in range(1, self._layout.stores + 1))):
+            yield self._store_authority, leaf
+
+    def certified(self) -> tuple[datetime, datetime]:
+        """The period in which all certificates are good. Raises FileNotFoundError, ValueError."""
+        periods = [authority.period(leaf) for authority, leaf in self._leaves()]
+        return max(begin for begin, _ in periods), min(end for _, end in periods)
+
+    def fresh(self) -> tuple[datetime, datetime]:
+        """The period in which no certificate needs renewal. Raises FileNotFoundError, ValueError."""
+        begin, end = self.certified()
+        return begin, end - timedelta(days=RENEW_BEFORE_DAYS)
+
+    def rotate(self, *, authorities: bool) -> None:
+        """Replace all keys and certificates, with `authorities` also the signing ones. Processes reload them."""
+        if authorities:
+            self._authority = self._authority.rotate()
+            self._front_proxy = self._front_proxy.rotate()
+            self._store_authority = self._store_authority.rotate()
+        self._authority.renew_signing_key(TOKEN_KEY)
+        self._authority.renew_secret_keys(SECRET_KEYS)
+        self.reissue()
+
+    def reissue(self) -> None:
+        """Give every component a new key and certificate."""
+        self._anew = True
+        try:
+            self.prepare()
+        finally:
+            self._anew = False
+
+    def forget_old(self) -> None:
+        """Trust only the newest authority and token key. Everything that older ones signed becomes invalid."""
+        self._authority = self._authority.forget()
+        self._front_proxy = self._front_proxy.forget()
+        self._store_authority = self._store_authority.forget()
+        self._authority.forget_signing_keys(TOKEN_KEY)
+        self.prepare()
+
+    def store_identity(self) -> Identity:
+        """How `kctl` itself speaks to the store's members. Raises BadCertificate."""
+        return Identity(self._env, self._store_authority.ensure(STORE_CLIENT), (self._store_authority.file,))
+
+    def components(self, machine: int | None = None) -> list[Component]:
+        """The components to run: all, or those of one machine of a three-terminal cluster."""
+        # One machine of several reports its shutdown, so that the others replace its pods at once. When the whole
+        # cluster stops, no node is left to replace them.
+        more = {} if machine is None else {'node': ('--shutdown-grace-period-s', f'{SHUTDOWN_GRACE_S:g}')}
+        wanted = [c for c in everyone(self._layout) if machine in (None, c.number)]
+        return [replace(c, flags=(*self._flags(c.role, c.number), *more.get(c.role, ()))) for c in wanted]
+
+    def again(self, component: Component) -> Component:
+        """A store member with the flags that this plan has for it. Any other component is returned unchanged."""
+        if component.role != 'store':
+            return component
+        return replace(component, flags=self._flags('store', component.number))
+
+    def _flags(self, role: Role, n: int) -> tuple[str, ...]:
+        """The flags of one component. A flag that takes no value has an empty one."""
+        match role:
+            case 'store':
+                flags = self._store_flags(n)
+            case 'api':
+                flags = self._api_flags(n)
+            case 'manager':
+                flags = self._manager_flags(n)
+            case 'node':
+                flags = self._node_flags(n)
+            case 'simulator':
+                flags = _simulator_flags(self._layout, n)
+            case 'coordinator':
+                flags = {'data-dir': str(self._layout.data)}
+            case 'registry':
+                flags = {'port': str(self._layout.address(role, n)[1]), 'image-dir': str(self._layout.data / 'images')}
+        return tuple(part for flag, value in flags.items() for part in (f'--{flag}', value) if part)
+
+    def _store_flags(self, n: int) -> dict[str, str]:
+        lay = self._layout
+        certificate, key = self._store_authority.ensure(self._store(n))
+        peers = (f'{member}={join(address)}' for member, address in self.members().items())
+        replacement = {} if lay.member(n) == n else {'join': ''}
+        return {
+            'id': str(lay.member(n)),
+            'data-dir': str(lay.store_data(n)),
+            'listen': join(lay.address('store', n)),
+            'peers': ','.join(peers),
+            'http': join(lay.store_http(n)),
+            'tls-cert': str(certificate),
+            'tls-key': str(key),
+            'tls-ca': str(self._store_authority.file),
+            'root-common-names': STORE_CLIENT.user,
+            'remedy': intact.remedy(lay, n),
+            **replacement,
+            **({'existing': ''} if intact.has_served(lay, n, self._env) else {}),
+        }
+
+    def members(self) -> dict[int, tuple[str, int]]:
+        """The address of each member of the built-in store, by its Raft id."""
+        return {self._layout.member(n): self._layout.address('store', n) for n in range(1, self._layout.stores + 1)}
+
+    def store_credentials(self) -> tuple[Path, Path, Path]:
+        """The files of the store's authority, and of its clients' certificate and key."""
+        return self._store_authority.file, *self._store_authority.ensure(STORE_CLIENT)
+
+    def store_url(self) -> str:
+        """The storage URL of the built-in store."""
+        members = map(join, self.members().values())
+        credentials = dict(zip(('ca', 'cert', 'key'), self.store_credentials(), strict=True))
+        return f'kstore://{",".join(members)}?{urlencode(credentials)}'
+
+    def _storage_url(self) -> str:
+        """The API servers' storage URL. Only `kctl` may initialise etcd: serving an emptied one would end every pod."""
+        url = urlsplit(self._layout.storage)
+        if url.scheme == 'etcd':
+            return url._replace(query=f'{url.query}&create=false'.lstrip('&')).geturl()
+        return self._layout.storage or self.store_url()
+
+    def _api_flags(self, n: int) -> dict[str, str]:
+        lay = self._layout
+        certificate, key = self._authority.ensure(self._api(n))
+        kubelet_certificate, kubelet_key = self._authority.ensure(KUBELET_CLIENT)
+        return {
+            'listen': join(lay.address('api', n)),
+            'storage': self._storage_url(),
+            'tls-cert': str(certificate),
+            'tls-key': str(key),
+            'client-ca': self._ca,
+            'kubelet-client-cert': str(kubelet_certificate),
+            'kubelet-client-key': str(kubelet_key),
+            'kubelet-ca': self._ca,
+            'service-account-signing-key-file': str(self._authority.signing_key(TOKEN_KEY)),
+            'encryption-key-file': str(self._authority.secret_keys(SECRET_KEYS)),
+            'requestheader-client-ca-file': str(self._front_proxy.file),
+            'requestheader-allowed-names': FRONT_PROXY.user,
+            'history-dir': str(lay.data / name_of('api', n) / 'history'),
+            'service-cidr': lay.service_cidr,
+            'addons': '',
+            'release-file': str(lay.release_file),
+            **_advertise_flag(lay, n),
+            **_private_flag(lay),
+            **_programs_flag(lay),
+            **_sharing_flags(lay, n),
+        }
+
+    def _manager_flags(self, n: int) -> dict[str, str]:
+        lay = self._layout
+        return {
+            'kubeconfig': str(lay.pki / f'{MANAGER.name}.kubeconfig'),
+            'scheduler-kubeconfig': str(lay.pki / f'{SCHEDULER.name}.kubeconfig'),
+            'ingress-kubeconfig': str(lay.pki / f'{INGRESS.name}.kubeconfig'),
+            'identity': name_of('manager', n),
+            'http': join(lay.address('manager', n)),
+            'cluster-cidr': lay.cluster_cidr,
+            'load-balancer-cidr': lay.cidr('load balancers'),
+            'cluster-dns': lay.cluster_dns,
+            'cluster-signing-cert-file': self._ca,
+            'cluster-signing-key-file': str(lay.pki / 'ca.key'),
+            **_private_flag(lay),
+            **({'controllers': '[]'} if 'controllers' in lay.without else {}),
+            **({'no-scheduler': ''} if 'scheduler' in lay.without else {}),
+        }
+
+    def _node_flags(self, n: int) -> dict[str, str]:
+        lay, name = self._layout, name_of('node', n)
+        certificate, key = self._node_pair(n)
+        return {
+            'name': lay.node_name(n),
+            'kubeconfig': str(lay.pki / f'{name}.kubeconfig'),
+            'data-dir': str(lay.data / name),
+            'listen': join(lay.address('node', n)),
+            'tls-cert': str(certificate),
+            'tls-key': str(key),
+            'client-ca': self._ca,
+            'authorization-mode': 'Webhook',
+            'healthz-listen': join((lay.node_address(n), lay.agent_port(HEALTHZ_PORT))),
+            'pod-manifest-path': str(lay.manifests(n)),
+            **({'components-dir': str(lay.runs(n))} if lay.component_pods else {}),
+            'cluster-dns': lay.cluster_dns,
+            'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
+            **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
+            **network.node_flags(lay),
+            **_devices_flag(lay),
+            **_programs_flag(lay),
+            'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
+            'image-dir': str(lay.data / 'images'),
+            **({'registry-port': str(lay.address('registry', 1)[1])} if lay.registry else {}),
+            'volume-dir': str(lay.volumes),
+        }
+
+    def _node_pair(self, n: int) -> tuple[Path, Path]:
+        return self._authority.ensure(self._node(n))
+
+    def _api(self, n: int) -> Leaf:
+        names = ('localhost', LOCALHOST, 'kubernetes', 'kubernetes.default', 'kubernetes.default.svc')
+        lay = self._layout
+        cluster = ('kubernetes.default.svc.cluster.local', lay.kubernetes_service_ip)
+        inside = [api_address(IPv4Network(lay.pod_range))] if lay.is_private else []
+        return Leaf(name_of('api', n), 'kube-apiserver', serves=(*names, *cluster, *inside))
+
+    def _store(self, n: int) -> Leaf:
+        return Leaf(name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0]))
+
+    def _node(self, n: int) -> Leaf:
+        """A private node has the first address of its podCIDR, which is assigned later. So it is certified for all."""
+        lay, name = self._layout, self._layout.node_name(n)
+        inside = [str(one[1]) for one in IPv4Network(lay.pod_range).subnets(new_prefix=24)] if lay.is_private else []
+        return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
+
+    def _admin_urls(self) -> list[str]:
+        return self._layout.user_urls()
+
+    def personal_kubeconfig(self, user: str) -> bytes:
+        """An administrator's kubeconfig, with a new certificate that is not tied to any server."""
+        authority = _open_authority(self._pki, self._env)
+        pair = authority.issue(Leaf(user, user, (SYSTEM_MASTERS,)))
+        return kubeconfig(self._public_urls(), authority.certificate_pem, *pair, user, name=self._layout.context)
+
+    def _public_urls(self) -> list[str]:
+        return self._admin_urls()
+
+    def _write_kubeconfig(self, leaf: Leaf, *, people: bool = False) -> None:
+        lay, disk = self._layout, self._env.disk
+        certificate, key = self._authority.ensure(leaf, anew=self._anew)
+        text = kubeconfig(
+            self._admin_urls() if people else lay.api_urls(),
+            self._authority.certificate_pem,
+            disk.read(certificate),
+            disk.read(key),
+            leaf.user,
+            name=lay.context,
+            first_alone=lay.api_urls()[0] if people and lay.in_terminals else '',
+        )
+        path = lay.kubeconfig if people else lay.pki / f'{leaf.name}.kubeconfig'
+        if people or not disk.exists(path) or disk.read(path) != text:  # a write waits for the disk twice
+            disk.replace(path, text)

@@ -1,0 +1,114 @@
+"""`--kubernetes-version`, `--feature-gates` and `--runtime-config` of the commands that start a cluster.
+
+The store has the cluster's choice, and the API server copies it to a file of the data directory. The options reach the
+server as a wish beside that file, which is fulfilled once. A flag would come back with each restart of the server, and
+undo a later change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict
+from functools import partial
+from typing import Any
+
+import click
+
+from kcore.env import Env
+from kcore.features.choice import INHERITED, Choice, Wish, load, wish_file
+from kcore.features.gates import DEFAULT, parse_setting
+from kcore.statefile import write_state
+from kcore.tasks import BadSetting
+from kubeling.cluster.settings.images import Command
+from kubeling.cluster.settings.layout import ClusterError, Layout
+
+
+def release_options(command: Command, release: str = f'A new cluster: {DEFAULT.release}.') -> Command:
+    """Adds the three options. `take_wish` collects them."""
+    options = (
+        click.option(
+            '--runtime-config', metavar='API=BOOL,...', multiple=True, callback=_items,
+            help="APIs to turn on or off: api/all, GROUP/VERSION or GROUP/VERSION/RESOURCE; '' clears the list.",
+        ),
+        click.option(
+            '--feature-gates', metavar='NAME=BOOL,...', multiple=True, callback=_items,
+            help="Gates that differ from the release's defaults; '' clears the list.",
+        ),
+        click.option('--kubernetes-version', metavar='1.NN', help=f'The release of Kubernetes to serve. {release}'),
+    )  # fmt: skip
+    for option in options:
+        command = option(command)
+    return command
+
+
+def _items(_ctx: click.Context, _option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
+    return tuple(item.strip() for value in values for item in value.split(',') if item.strip()) if values else None
+
+
+def take_wish(options: dict[str, Any]) -> Wish:
+    """Remove the three options from a command's parameters. Raises ClusterError."""
+    wish = Wish(options.pop('kubernetes_version'), options.pop('feature_gates'), options.pop('runtime_config'))
+    if wish.release == '':
+        raise ClusterError('--kubernetes-version is empty.')
+    return wish
+
+
+def known(layout: Layout, env: Env) -> Choice | None:
+    """What the cluster served last; None if no API server of this Kubeling has run on these data."""
+    return load(env.disk, layout.release_file, Choice)
+
+
+def checked(layout: Layout, wish: Wish, env: Env, *, new: bool) -> Choice | None:
+    """The choice after the wish; None if only the store can tell. Raises ClusterError."""
+    try:
+        if new:
+            choice = Choice.of(wish)
+        elif (before := known(layout, env)) or wish.release:
+            choice = (before or INHERITED).after(wish)
+        else:
+            for setting in wish.feature_gates or ():
+                parse_setting(setting)
+            return None
+    except BadSetting as e:
+        raise ClusterError(f'{e}.') from None
+    if wish and choice.runtime_config:
+        from kubeling.cluster.directory.processes import in_a_fork  # noqa: PLC0415
+
+        in_a_fork(partial(_check_apis, choice))  # a supervisor's forks would inherit all kinds
+    return choice
+
+
+def _check_apis(choice: Choice) -> None:
+    from kapi.release.apis import served  # noqa: PLC0415
+
+    try:
+        served(choice)
+    except BadSetting as e:
+        raise ClusterError(f'{e}.') from None
+
+
+def leave(layout: Layout, wish: Wish, env: Env, *, new: bool) -> None:
+    """Leave the wish for the API servers that start next, or withdraw that of a failed start. Raises ClusterError."""
+    choice, file = checked(layout, wish, env, new=new), layout.release_file
+    env.disk.mkdir(file.parent)
+    if new and choice is not None:
+        write_state(env.disk, file, asdict(choice), sync=False)
+    if wish:
+        write_state(env.disk, wish_file(file), asdict(wish), sync=False)
+    else:
+        env.disk.remove(wish_file(file))
+
+
+def require_served(layout: Layout, wish: Wish, env: Env) -> None:
+    """Raise ClusterError if the wish would change a running cluster."""
+    served = known(layout, env) or INHERITED
+    if wish and checked(layout, wish, env, new=False) != served:
+        raise ClusterError(
+            f'the cluster in {layout.data} already runs {served}; `kctl upgrade` with these options changes that.'
+        )
+
+
+def forget(layout: Layout, env: Env) -> None:
+    """Forget what the cluster served, because its store has been replaced."""
+    env.disk.remove(layout.release_file)
+    env.disk.remove(wish_file(layout.release_file))

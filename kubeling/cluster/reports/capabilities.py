@@ -1,0 +1,34 @@
+"""What the machine gives containers, as its node agents have found out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import orjson
+
+from kcore.contracts.capabilities import ANNOTATION
+from kcore.meta.objects import Obj
+from kubeling.text.columns import aligned
+
+HEADER = ('CONTAINERS', 'ON THIS MACHINE', 'TO CHANGE IT, AS ROOT')
+REMEDY_CHARS_MAX = 40
+"""A longer command is printed below the table, where it can be copied as one line."""
+
+
+def tables(nodes: Iterable[Obj]) -> list[str]:
+    """One capability table for all nodes that report the same. If there are several, each names its nodes."""
+    said: dict[str, list[str]] = {}
+    for node in nodes:
+        text = (node['metadata'].get('annotations') or {}).get(ANNOTATION)
+        if text:
+            said.setdefault(text, []).append(node['metadata']['name'])
+    return [_table(text, names if len(said) > 1 else ()) for text, names in said.items()]
+
+
+def _table(text: str, names: Iterable[str]) -> str:
+    rows = [tuple(map(str, row)) for row in orjson.loads(text)]
+    long = dict.fromkeys(remedy for *_, remedy in rows if len(remedy) > REMEDY_CHARS_MAX)
+    marks = {remedy: f'[{n}]' for n, remedy in enumerate(long, 1)}
+    title = f'{", ".join(names)}:\n' if names else ''
+    table = aligned([HEADER, *((*cells, marks.get(remedy, remedy)) for *cells, remedy in rows)])
+    return '\n'.join((title + table, *(f'{mark} {remedy}' for remedy, mark in marks.items())))

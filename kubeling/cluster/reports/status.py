@@ -1,0 +1,183 @@
+"""`kctl cluster status` and `kill`: who runs, who leads, and a signal for any of them.
+
+Leaders are read from the store's members (Raft) and from the Leases in kube-system (controller manager, scheduler).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import Awaitable
+
+import psutil
+
+from kclient.api import Client
+from kclient.errors import ClientError
+from kclient.kubeconfig import load
+from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
+from kcore.env import Env
+from kcore.meta.gvk import LEASES, NODES
+from kcore.meta.times import human_duration
+from kstore.client import StoreClient
+from kstore.datadir import damage
+from kstore.errors import StoreError
+from kubeling.cluster import release
+from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.directory.processes import running
+from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.reports.capabilities import tables
+from kubeling.cluster.reports.narration import holder_of
+from kubeling.cluster.settings.components import SHARED_PROCESS, Component, everyone, name_of
+from kubeling.cluster.settings.layout import ClusterError, Layout, join
+from kubeling.text.columns import aligned
+
+COLUMNS = ('NAME', 'STATE', 'PID', 'AGE', 'RSS', 'ADDRESS')
+ASK_TIMEOUT_S = 3.0
+LEASE_NAMESPACE = 'kube-system'
+LEASE_OF = {'manager-leader': 'kube-controller-manager', 'scheduler-leader': 'kube-scheduler'}
+
+
+async def store_leader(layout: Layout, env: Env) -> str | None:
+    """The name of the store's leader, such as `store-2`; None when no member knows of one."""
+    tls = Plan(layout, env).store_identity().client
+    for n in range(1, layout.stores + 1):
+        try:
+            async with (
+                asyncio.timeout(ASK_TIMEOUT_S),
+                StoreClient([layout.address('store', n)], env, tls=tls, deadline_s=ASK_TIMEOUT_S) as client,
+            ):
+                leader = (await client.status())['leader']
+        except (StoreError, TimeoutError, OSError):
+            continue
+        for number in range(1, layout.stores + 1):
+            if leader == layout.member(number):
+                return name_of('store', number)
+    return None
+
+
+async def lease_holder(layout: Layout, lease: str, env: Env) -> str | None:
+    """The component that holds a leader election Lease; None when it is free or the API server is down."""
+    try:
+        async with (
+            asyncio.timeout(ASK_TIMEOUT_S),
+            Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client,
+        ):
+            return holder_of(await client.get(LEASES, lease, LEASE_NAMESPACE)) or None
+    except (ClientError, TimeoutError):
+        return None
+
+
+async def capabilities(layout: Layout, env: Env) -> list[str]:
+    """Tables of what the nodes' machines give containers; none while the API server is away."""
+    try:
+        async with (
+            asyncio.timeout(ASK_TIMEOUT_S),
+            Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client,
+        ):
+            return tables((await client.list(NODES, label_selector=REAL_NODES)).items)
+    except (ClientError, TimeoutError):
+        return []
+
+
+async def show(layout: Layout, env: Env) -> None:
+    """Print one row a component, and what containers get."""
+    asked: list[Awaitable[str | None]] = [
+        store_leader(layout, env),
+        *(lease_holder(layout, lease, env) for lease in LEASE_OF.values()),
+    ]
+    store, manager, scheduler = await asyncio.gather(*asked)
+    roles: dict[str | None, list[str]] = {store: ['leader']}
+    for holder, what in ((manager, 'leads controllers'), (scheduler, 'leads scheduler')):
+        roles.setdefault(holder, []).append(what)
+    for n in range(1, layout.simulators + 1):
+        numbers = nodes_of(n, layout.simulated_nodes)
+        roles[name_of('simulator', n)] = [f'{node_name(numbers[0])} to {node_name(numbers[-1])}']
+    rows = [(*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in everyone(layout)]
+    print(aligned([(*COLUMNS, 'ROLE'), *rows]))
+    if layout.single_process:
+        print('The components share one process, and RSS is that of them all.')
+    show_damage(layout, env)
+    show_release(layout, env)
+    await show_etcd(layout, env)
+    for table in await capabilities(layout, env):
+        print(f'\n{table}')
+    for name, process in clusters.of(layout, env).items():
+        print(f'\n{name} is process {process.pid}; logs are in {layout.data / "logs"}')
+    _, end = Plan(layout, env).certified()
+    print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')
+    if backups := Journal.load(layout, env).summary(env.clock.wall()):
+        print(backups)
+
+
+def show_release(layout: Layout, env: Env) -> None:
+    if choice := release.known(layout, env):
+        print(f'\nThe cluster serves {choice}.')
+
+
+def show_damage(layout: Layout, env: Env) -> None:
+    for n in range(1, layout.stores + 1):
+        if text := damage(layout.store_data(n), env.disk):
+            print(f'! {name_of("store", n)}: {text}')
+
+
+async def show_etcd(layout: Layout, env: Env) -> None:
+    if layout.storage.startswith('etcd:'):
+        from kubeling.cluster.external_store import describe  # noqa: PLC0415 — loads the etcd driver
+
+        print(f'\n{await describe(layout.storage, env)}')
+
+
+def row(layout: Layout, component: Component, env: Env) -> tuple[str, str, str, str, str, str]:
+    address = '' if component.role == 'simulator' else join(layout.address(component.role, component.number))
+    process = running(layout, component.name, env)
+    if process is None:
+        return component.name, 'down', '', '', '', address
+    with process.oneshot():
+        age = env.clock.wall().timestamp() - process.create_time()
+        state = 'stopped' if process.status() == psutil.STATUS_STOPPED else 'running'
+        memory = f'{process.memory_info().rss / 1e6:.0f} MB'
+    return component.name, state, str(process.pid), human_duration(age), memory, address
+
+
+def signal_named(name: str) -> signal.Signals:
+    try:
+        return signal.Signals[f'SIG{name.upper().removeprefix("SIG")}']
+    except KeyError:
+        raise ClusterError(f'--signal: there is no signal {name}.') from None
+
+
+async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
+    """Send signal `name` to a component or to the present holder of a role. Raises ClusterError."""
+    number = signal_named(name)
+    target: str | None = who
+    if who.startswith('store-') and layout.storage:
+        raise ClusterError('this cluster uses an external store; manage its members with its own tools.')
+    if layout.single_process:
+        return _kill_shared(layout, who, number, env)
+    if who == 'store-leader':
+        target = await store_leader(layout, env)
+    elif who in LEASE_OF:
+        target = await lease_holder(layout, LEASE_OF[who], env)
+    if target is None:
+        raise ClusterError(f'no component is {who} at the moment.')
+    process = running(layout, target, env)
+    if process is None:
+        names = ', '.join(c.name for c in everyone(layout))
+        raise ClusterError(f'{target} does not run; there are {names}, store-leader, {", ".join(LEASE_OF)}.')
+    process.send_signal(number)
+    return f'{target} (process {process.pid}) got {number.name}'
+
+
+def _kill_shared(layout: Layout, who: str, number: signal.Signals, env: Env) -> str:
+    if who != SHARED_PROCESS:
+        raise ClusterError(
+            f'this cluster runs in a single process, so {who} cannot get a signal alone; '
+            f'`{hints.cluster(layout, f"kill {SHARED_PROCESS}")}` signals that process.'
+        )
+    process = next(filter(None, (running(layout, c.name, env) for c in everyone(layout))), None)
+    if process is None:
+        raise ClusterError('the components do not run.')
+    process.send_signal(number)
+    return f'the components (process {process.pid}) got {number.name}'

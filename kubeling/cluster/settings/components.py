@@ -1,0 +1,91 @@
+"""Which processes make up a local cluster.
+
+A component is named by its flags alone: `python -m <package> <flags>` starts the very same thing by hand.
+"""
+
+from __future__ import annotations
+
+import importlib
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from kcore import imports, process
+from kubeling.cluster.settings.layout import Layout, Role
+
+if TYPE_CHECKING:
+    from kcore.config import Config
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """Where a package's component lives: `run` in one module, its settings in another."""
+
+    package: str
+    run: str
+    config: str
+
+    def load(self) -> tuple[process.Run[Config], type[Config]]:
+        with imports.quickly():
+            module = importlib.import_module(self.run)
+        settings, _, name = self.config.partition(':')
+        return module.run, getattr(importlib.import_module(settings), name)
+
+
+ENTRIES: dict[Role, Entry] = {
+    'store': Entry('kstore', 'kstore.server', 'kstore.config:StoreConfig'),
+    'api': Entry('kapi', 'kapi.app', 'kapi.config:ApiConfig'),
+    'manager': Entry('kcontrol', 'kcontrol.manager', 'kcontrol.config:ControlConfig'),
+    'node': Entry('knode', 'knode.agent.main', 'knode.node.config:NodeConfig'),
+    'simulator': Entry('knode.fleet', 'knode.fleet.simulator', 'knode.fleet.config:FleetConfig'),
+    'coordinator': Entry(
+        'kubeling.cluster.machines',
+        'kubeling.cluster.machines.coordinator',
+        'kubeling.cluster.machines.coordinator:CoordinatorConfig',
+    ),
+    'registry': Entry(
+        'kubeling.build.registry', 'kubeling.build.registry.server', 'kubeling.build.registry.server:RegistryConfig'
+    ),
+}
+START_STAGES: tuple[tuple[Role, ...], ...] = (
+    ('store', 'api', 'coordinator'), ('node',), ('manager', 'simulator', 'registry'),
+)  # fmt: skip
+"""The roles of a stage are imported together, and their forks inherit no later stage."""
+STOP_ORDER: tuple[Role, ...] = ('registry', 'manager', 'simulator', 'node', 'coordinator', 'api', 'store')
+"""The order in which roles stop: clients before the servers that they act on."""
+SHARED_PROCESS = 'components'
+"""The name of the process that runs all components of a cluster with `--single-process`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Component:
+    name: str
+    role: Role
+    number: int
+    flags: tuple[str, ...]
+
+    @property
+    def command(self) -> str:
+        return f'python -m {ENTRIES[self.role].package} {shlex.join(self.flags)}'
+
+    def flag(self, name: str) -> str:
+        return self.flags[self.flags.index(f'--{name}') + 1]
+
+
+def name_of(role: Role, n: int) -> str:
+    return f'{role}-{n}'
+
+
+def everyone(layout: Layout) -> list[Component]:
+    """The components of a layout, without their flags."""
+    shape: Iterable[tuple[Role, int]] = (
+        ('store', layout.stores),
+        ('api', layout.apis),
+        ('manager', layout.managers),
+        ('node', layout.nodes),
+        ('simulator', layout.simulators),
+        ('coordinator', int(layout.has_peers)),
+        ('registry', int(layout.registry)),
+    )
+    return [Component(name_of(role, n), role, n, ()) for role, count in shape for n in range(1, count + 1)]

@@ -1,0 +1,405 @@
+"""Where everything of a local cluster is: files below one data directory, ports from one base, addresses in 127/8.
+
+    <data>/cluster.json            what was started; `up` without flags starts the same again
+    <data>/kubeling.yaml           the user's configuration, or a link to it
+    <data>/kubeconfig              for people (0600)
+    <data>/pki/                    authority, certificates, component kubeconfigs
+    <data>/node-1/manifests/       static pods of a node: drop a manifest in
+    <data>/store-1/ … node-1/ …    the durable state of each member and node
+    <data>/logs/<component>.log    one JSON object a line
+    <data>/run/<component>.pid     who runs
+
+Allocation of 127.0.0.0/8 (`ADDRESSES`, `PORTS`). A cluster listens elsewhere only if the user configures that:
+
+    127.0–63        the user's own; of 127.0.0.1 a cluster has ports from its base on: API servers, store, managers
+    127.64–95       pods: what they listen at
+    127.96–127      Services: their ports; names at port 53 of the tenth address
+    127.128–159     nodes: AGENT_PORTS, or from 80 above the base on where those are taken; node ports, host ports
+    127.160–191     nodes that join by `kctl agent`: the same
+    127.192–223     load balancers: their Services' ports; the first address is the ingress's: 80 and 443
+    127.224–254     pods of the other members of a federation (`kcore.contracts.clusterset`)
+
+A cluster has one /16 of each range, selected by the hundreds of its port base. Joined nodes share one range. The blocks
+repeat every 3,200 ports: `claims.py` keeps two clusters with the same block from running at once.
+With `--pod-network private`, pods and Services have other ranges, which exist only in the cluster's own namespaces.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import MISSING, asdict, dataclass, fields, replace
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from typing import Any, ClassVar, Literal, Self
+
+import orjson
+
+from kcore.contracts.machines import NO_PODS_TAINT
+from kcore.contracts.simulation import simulator_of
+from kcore.env import Env
+from kcore.statefile import seal, unseal
+
+PORT_BASE = 6440
+"""The default port base. API server 1 then listens on 6443, the conventional port."""
+TEST_PORT_BASE = 26_440
+"""Test clusters search for free ports from here on, away from those of `kctl cluster up`."""
+PORT_BASE_MAX = 65535 - 100
+KUBELET_PORT = 10250
+HEALTHZ_PORT = 10248
+DNS_PORT = 10053
+"""The port of each node's name server, which pods reach at port 53 of the Service."""
+AGENT_PORTS = (KUBELET_PORT, HEALTHZ_PORT, DNS_PORT)
+ADDRESS_BLOCKS = 32
+STORES_MAX, NODES_MAX, APIS_MAX = 9, 200, 9
+API_PROCESSES_MAX = 64
+LOCALHOST = '127.0.0.1'
+CONFIG_FILE = 'kubeling.yaml'
+SHELL_VARIABLE = 'KUBELING_SHELL'
+"""Names the cluster's context inside `kctl shell`."""
+
+ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'load balancers': 192}
+"""Owner → second octet of the first of its ADDRESS_BLOCKS."""
+PORTS = {
+    'api': range(3, 12), 'registry': range(15, 16), 'store': range(21, 30), 'store http': range(41, 50),
+    'manager': range(61, 80),
+}  # fmt: skip
+"""Owner → ports of LOCALHOST above the cluster's port base."""
+
+NEW_SOURCES = ('registry', 'catalogue')
+"""Where the images of a new cluster come from."""
+OLD_SOURCES = ('catalogue', 'registry')
+"""The image sources of a cluster whose file names none, as commit 7cb9d41 wrote it."""
+
+OPTIONAL = ('controllers', 'scheduler')
+LOOPBACK, PRIVATE = 'loopback', 'private'
+"""The values of `--pod-network`."""
+
+Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator', 'registry']
+
+
+class ClusterError(Exception):
+    """A cluster command failed. The message is one sentence for the user."""
+
+    exit_code = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    data: Path
+    stores: int = 3
+    nodes: int = 2
+    apis: int = 1
+    managers: int = 2
+    port_base: int = PORT_BASE
+    members: tuple[int, ...] = ()
+    """The Raft ids of the store's members in order; empty while each is the original one, with its number as id."""
+    name: str = ''
+    """The cluster's name, as `up --name` gave it."""
+    image_sources: tuple[str, ...] = NEW_SOURCES
+    registry_mirrors: tuple[str, ...] = ()
+    insecure_registries: tuple[str, ...] = ()
+    agent_ports: int = 0
+    """The first of the ports that agents have instead of AGENT_PORTS, where those are taken."""
+    storage: str = ''
+    """URL of an external store."""
+    shared_api_port: bool = False
+    """Whether all API servers listen on the port of the first."""
+    simulated_nodes: int = 0
+    machine_programs: str = 'allow'
+    """Whether pods may run programs of the machine: allow or refuse."""
+    backup_schedule: str = ''
+    backup_dir: str = ''
+    backup_keep: int = 7
+    backup_passphrase_file: str = ''
+    backup_copy_dir: str = ''
+    backup_command: str = ''
+    without: tuple[str, ...] = ()
+    """The OPTIONAL parts that the managers do not run, because the user runs others."""
+    pod_network: str = LOOPBACK
+    pod_range: str = ''
+    service_range: str = ''
+    """The ranges of a private cluster. Those of another follow from its port base."""
+    published: tuple[str, ...] = ()
+    mounts: tuple[str, ...] = ()
+    component_pods: bool = False
+    devices: tuple[str, ...] = ()
+    """The devices of the nodes: `NAME=COUNT`, or absolute paths of files."""
+    registry: bool = False
+    registry_port: int = 0
+    """The port of the cluster's own registry; 0 for the one in PORTS."""
+    node_names: tuple[str, ...] = ()
+    """The names of the first Nodes, where they are not node-1, node-2 and so on."""
+    single_process: bool = False
+    """Whether all components share one process."""
+
+    has_peers: ClassVar[bool] = False
+    """Whether the cluster may have other machines. They share its roster, its ports and its keys."""
+
+    @property
+    def command(self) -> str:
+        """The `kctl` command that starts this cluster."""
+        return 'cluster up'
+
+    @property
+    def is_server(self) -> bool:
+        return self.apis > 0
+
+    @property
+    def in_terminals(self) -> bool:
+        """Whether `kctl cluster server` runs it. Each API server then listens at its own port and at `common_api`."""
+        return self.apis > 1 and not self.shared_api_port
+
+    @property
+    def common_api(self) -> tuple[str, int]:
+        """The address at which a cluster in terminals answers, whichever of its API servers run."""
+        return self._port('api', 1)
+
+    @property
+    def is_private(self) -> bool:
+        return self.pod_network == PRIVATE
+
+    @property
+    def simulators(self) -> int:
+        return simulator_of(self.simulated_nodes)
+
+    @property
+    def registry_host(self) -> str:
+        """The cluster's own registry, as image names have it."""
+        return f'localhost:{self.address("registry", 1)[1]}'
+
+    @property
+    def context(self) -> str:
+        """What the cluster is called in kubeconfigs: by its name, else by the directory that it belongs to."""
+        folder = self.data.parent if self.data.name == '.kubeling' else self.data
+        name = self.name or re.sub(r'[^a-z0-9]+', '-', folder.name.lower()).strip('-') or str(self.port_base)
+        # `kubeling-2` is the second API server of whichever cluster a kubeconfig is about.
+        return f'kubeling-{name}' if not name.isdigit() else f'kubeling-dir-{name}'
+
+    @property
+    def block(self) -> int:
+        """Which of the blocks of addresses is this cluster's."""
+        return self.port_base // 100 % ADDRESS_BLOCKS
+
+    def cidr(self, owner: str) -> str:
+        """This cluster's part of the addresses of an owner in `ADDRESSES`."""
+        return f'127.{ADDRESSES[owner] + self.block}.0.0/16'
+
+    @property
+    def cluster_cidr(self) -> str:
+        return self.pod_range or self.cidr('pods')
+
+    @property
+    def service_cidr(self) -> str:
+        return self.service_range or self.cidr('services')
+
+    @property
+    def kubernetes_service_ip(self) -> str:
+        return str(IPv4Network(self.service_cidr)[1])
+
+    @property
+    def node_cidr(self) -> str:
+        return self.cidr('nodes')
+
+    @property
+    def cluster_dns(self) -> str:
+        """The address of the Service kube-system/kube-dns: the tenth of the range, as is usual."""
+        return str(IPv4Network(self.service_cidr)[10])
+
+    def node_name(self, n: int) -> str:
+        return self.node_names[n - 1] if n <= len(self.node_names) else f'node-{n}'
+
+    def node_address(self, n: int) -> str:
+        """The address of a node's agent on the machine's network."""
+        return str(IPv4Network(self.node_cidr)[n])
+
+    def owner(self, address: str, port: int) -> str:
+        """The component of this cluster that may listen there; empty if none."""
+        if self.registry and (address, port) == self.address('registry', 1):
+            return 'registry'
+        if address == LOCALHOST:
+            return next((owner for owner, ports in PORTS.items() if port - self.port_base in ports), '')
+        return next((o for o in ADDRESSES if IPv4Address(address) in IPv4Network(self.cidr(o))), '')
+
+    @property
+    def spare_address(self) -> str:
+        """An address of the nodes' block that no node has. A port that is taken there is taken on all addresses."""
+        return f'127.{128 + self.block}.255.254'
+
+    def agent_port(self, usual: int) -> int:
+        """The port that an agent has instead of one of AGENT_PORTS."""
+        return self.agent_ports + AGENT_PORTS.index(usual) if self.agent_ports else usual
+
+    def address(self, role: Role, n: int) -> tuple[str, int]:
+        """Where member `n` (from 1) of a role serves its clients."""
+        match role:
+            case 'api' if n == 1 and self.in_terminals:  # the first port is the common one
+                return self._port('api', self.apis + 1)
+            case 'api' | 'coordinator':
+                return self._port('api', 1 if self.shared_api_port else n)
+            case 'store':
+                return self._port('store', n)
+            case 'manager':
+                return self._port('manager', n)
+            case 'node':
+                return self.node_address(n), self.agent_port(KUBELET_PORT)
+            case 'registry':
+                return (LOCALHOST, self.registry_port) if self.registry_port else self._port('registry', n)
+            case 'simulator':
+                raise ValueError('a simulator listens nowhere')
+
+    def store_http(self, n: int) -> tuple[str, int]:
+        """Health and metrics of store member `n`."""
+        return self._port('store http', n)
+
+    def _port(self, owner: str, n: int) -> tuple[str, int]:
+        return LOCALHOST, self.port_base + PORTS[owner][n - 1]
+
+    def member(self, n: int) -> int:
+        """The Raft id of store member `n`: its number, or what it got when it was replaced."""
+        return self.members[n - 1] if self.members else n
+
+    def store_data(self, n: int) -> Path:
+        """The data directory of store member `n`.
+
+        A replacement gets a new one, so that the old data can be examined.
+        """
+        return self.data / (f'store-{n}' if self.member(n) == n else f'store-{n}.{self.member(n)}')
+
+    def with_member(self, n: int, member: int) -> Self:
+        ids = [self.member(i) for i in range(1, self.stores + 1)]
+        ids[n - 1] = member
+        return replace(self, members=tuple(ids))
+
+    @property
+    def pki(self) -> Path:
+        return self.data / 'pki'
+
+    def manifests(self, n: int) -> Path:
+        """Static pods of node `n`."""
+        return self.data / f'node-{n}' / 'manifests'
+
+    @property
+    def kubeconfig(self) -> Path:
+        return self.data / 'kubeconfig'
+
+    def api_urls(self) -> list[str]:
+        """The URL of each API server, then the one that they have in common, if that is another."""
+        addresses = [self.address('api', n) for n in range(1, self.apis + 1)]
+        if self.in_terminals:
+            addresses.append(self.common_api)
+        return [f'https://{join(address)}' for address in dict.fromkeys(addresses)]
+
+    def user_urls(self) -> list[str]:
+        """The servers of a user's kubeconfig. In terminals, the common address takes the place of the first."""
+        urls = self.api_urls()
+        if self.in_terminals:
+            common = urls.pop()
+            return [common, *urls[1:]]
+        return urls
+
+    def log(self, component: str) -> Path:
+        return self.data / 'logs' / f'{component}.log'
+
+    @property
+    def volumes(self) -> Path:
+        """The directory of the volumes that the nodes provision."""
+        return Path(os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or self.data / 'persistent-volumes'))
+
+    def runs(self, n: int) -> Path:
+        """The records of the components that node `n` shows as mirror pods."""
+        return self.data / 'run' / f'components-{n}'
+
+    @property
+    def release_file(self) -> Path:
+        """The API server's copy of what the store says about the release."""
+        return self.data / 'run' / 'release.json'
+
+    def pid_file(self, component: str) -> Path:
+        return self.data / 'run' / f'{component}.pid'
+
+    def save(self, env: Env) -> None:
+        shape = {name: value for name, value in asdict(self).items() if name != 'data'}
+        env.disk.replace(self.data / 'cluster.json', seal(orjson.dumps(shape, option=orjson.OPT_INDENT_2)))
+
+    @staticmethod
+    def load(data: Path, env: Env) -> Layout | None:
+        """What an earlier `up` wrote; None in a fresh directory. Raises ClusterError when the file is damaged."""
+        try:
+            text = env.disk.read(data / 'cluster.json')
+        except FileNotFoundError:
+            return None
+        try:
+            return Layout.parse(data, text)
+        except (ValueError, TypeError) as e:
+            raise ClusterError(
+                f'{data / "cluster.json"} is damaged ({e}); mend it and delete its "checksum-crc32", '
+                'or restore a backup with `kctl restore FILE --force`.'
+            ) from e
+
+    @staticmethod
+    def load_or_default(data: Path, env: Env) -> Layout:
+        """The saved layout, or the default if it is unreadable: stopping and listing processes must always work."""
+        try:
+            return Layout.load(data, env) or Layout(data)
+        except ClusterError:
+            return Layout(data)
+
+    @staticmethod
+    def parse(data: Path, text: bytes) -> Layout:
+        """Parse the text of cluster.json. Raises ValueError or TypeError, and ClusterError for unknown keys."""
+        shape: dict[str, Any] = {'image_sources': OLD_SOURCES} | unseal(text)
+        shape |= {name: tuple(value) for name, value in shape.items() if isinstance(value, list)}
+        if unknown := ', '.join(sorted(shape.keys() - {field.name for field in fields(MachineLayout)})):
+            raise ClusterError(f'cluster.json was written by a newer release (unknown keys: {unknown}); use that one.')
+        for field in fields(MachineLayout):
+            if field.default is not MISSING and not isinstance(
+                shape.get(field.name, field.default), type(field.default)
+            ):
+                raise ValueError(f'{field.name} cannot be {shape[field.name]!r}')
+        return (MachineLayout if 'machine' in shape else Layout)(data, **shape)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MachineLayout(Layout):
+    """One machine of a cluster of several (`kubeling.cluster.machines`). It has at most one component of each role."""
+
+    machine: str
+    """Its name, which is also the name of its Node."""
+    uid: str
+    """Distinguishes the machine from earlier and later ones of the same name."""
+    ip: str
+    tls_sans: tuple[str, ...] = ()
+    network: str = ''
+    labels: str = ''
+    taints: tuple[str, ...] = ()
+    disable_agent: bool = False
+    """Its node takes no pods. The node agent still runs, because API server and ingress reach pods through it."""
+
+    has_peers: ClassVar[bool] = True
+
+    @property
+    def command(self) -> str:
+        return 'server' if self.is_server else 'agent'
+
+    @property
+    def node_taints(self) -> tuple[str, ...]:
+        return (*self.taints, NO_PODS_TAINT) if self.disable_agent else self.taints
+
+    def node_name(self, n: int) -> str:
+        return self.machine
+
+    def node_address(self, n: int) -> str:
+        return self.ip
+
+    def address(self, role: Role, n: int) -> tuple[str, int]:
+        host, port = Layout.address(self, role, n)
+        return self.ip if role in ('api', 'store') else host, port
+
+    def api_urls(self) -> list[str]:
+        """Its own API server, then its balancer over all of them."""
+        return [*Layout.api_urls(self), f'https://{join(self.address("coordinator", 1))}']
+
+
+def join(address: tuple[str, int]) -> str:
+    return f'{address[0]}:{address[1]}'

@@ -1,0 +1,1 @@
+"""The supervisors, which start a cluster's components and keep them running."""

@@ -1,0 +1,119 @@
+"""End the pods of a stopped node. Their shims outlive the agent on purpose."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import orjson
+import psutil
+
+from kcore.env import Env
+from knode.localvolumes.pause import resume_abandoned
+from knode.node.linux import host
+from knode.pods import memory_volumes
+from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
+from knode.pods.model import SIGNAL_GRACE_S
+from knode.runtime import cgroups
+from knode.runtime.remains import end_all
+from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
+from knode.runtime.shim.state import STATE_FILE, latest
+from knode.runtime.shim_client import connect_socket
+from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.supervisor.termination import Termination, needs_order
+
+MARGIN_S = 3.0
+"""Time in addition to a pod's grace period, before its shim is killed."""
+GRACE_S = 30.0
+"""The grace period of a pod that names none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pod:
+    """A pod that may be running."""
+
+    directory: Path
+    state: Mapping[str, Any]
+    """The pod's state, as its shim has written it."""
+    checkpoint: Checkpoint | None
+
+    @property
+    def grace_s(self) -> float:
+        spec = self.checkpoint.pod['spec'] if self.checkpoint else {}
+        return float(spec.get('terminationGracePeriodSeconds', GRACE_S))
+
+
+def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
+    """Terminate the pods of these nodes concurrently, and return how many ran. The agents must have stopped."""
+    nodes = list(nodes)
+    for node in nodes:
+        resume_abandoned(data / node, env)
+    pods = [pod for node in nodes for pod in _pods(data / node, env)]
+    shims = _shims(pods)
+
+    async def close_all() -> float:
+        return max(await asyncio.gather(*(_close(pod, shim, env) for shim, pod in shims.items())), default=0.0)
+
+    survivors(shims, asyncio.run(close_all()) + MARGIN_S)
+    end_all([pod.state for pod in pods])
+    for node in nodes:
+        memory_volumes.discard(data / node)
+        cgroups.discard(env, data / node)
+    return len(shims)
+
+
+def _shims(pods: Iterable[Pod]) -> dict[psutil.Process, Pod]:
+    shims = {}
+    for pod in pods:
+        with contextlib.suppress(psutil.Error):
+            if host.start_ticks(pod.state['pid']) == pod.state['start_ticks'] != 0:
+                shims[psutil.Process(pod.state['pid'])] = pod
+    return shims
+
+
+def kill_pods(node: Path, env: Env) -> None:
+    """End the pods in a node's directory at once, as a power cut would. Its agent must have stopped."""
+    end_all([pod.state for pod in _pods(node, env)])
+    memory_volumes.discard(node)
+    cgroups.discard(env, node)
+
+
+def longest_grace_s(data: Path, env: Env) -> float:
+    """What the slowest pod of a data directory may take to end."""
+    nodes = [name for name in env.disk.listdir(data) if name.startswith('node-')]
+    return max((pod.grace_s for node in nodes for pod in _pods(data / node, env)), default=0.0)
+
+
+async def _close(pod: Pod, shim: psutil.Process, env: Env) -> float:
+    """Ask a shim to end its containers and itself. Returns how long that may still take."""
+    grace_s = pod.grace_s
+    if pod.checkpoint and pod.checkpoint.handle and needs_order(pod.checkpoint.pod):
+        await Termination(env, pod.directory, pod.checkpoint, grace_s).run()
+        grace_s = SIGNAL_GRACE_S
+    try:
+        with connect_socket(str(pod.directory), SOCKET_FILE) as connection:
+            connection.sendall(orjson.dumps({'id': 1, 'op': 'close', 'grace_s': grace_s}) + b'\n')
+        return grace_s
+    except OSError:  # SIGTERM works too, with a fixed grace period
+        with contextlib.suppress(psutil.Error):
+            shim.terminate()
+        return TERM_GRACE_S
+
+
+def _pods(node: Path, env: Env) -> Iterator[Pod]:
+    root = Checkpoints(env, node).root
+    for name in env.disk.listdir(root):
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, ValueError):
+            state = latest(env.disk.read(root / name / STATE_FILE))
+            yield Pod(root / name, state, _checkpoint(root / name, env))
+
+
+def _checkpoint(directory: Path, env: Env) -> Checkpoint | None:
+    try:
+        return Checkpoint.from_json(env.disk.read(directory / FILE))
+    except (OSError, ValueError, KeyError, TypeError):
+        return None

@@ -1,0 +1,37 @@
+"""Files that a command line names, and the user's folders."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+from kclient.blocking.errors import CommandError
+from kcore.env import Env
+
+
+def read(path: Path) -> bytes:
+    """Read a file that the command line names. Raises CommandError."""
+    try:
+        return Env.real().disk.read(path)
+    except OSError as e:
+        raise CommandError(f'error reading {path}: {(e.strerror or str(e)).lower()}') from None
+
+
+def git_warning(path: Path, content: str) -> list[str]:
+    """A warning if `git add` would take a file with secret content; empty if it would not."""
+    path = Path(os.path.realpath(path))
+    if not (path.is_file() and any((folder / '.git').exists() for folder in path.parents)):
+        return []
+    argv = ['git', '-c', 'core.fsmonitor=false', '-C', str(path.parent), 'check-ignore', '-q', f'./{path.name}']
+    try:
+        code = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode  # noqa: S603
+    except FileNotFoundError:  # Git is not installed
+        return []
+    return [f'! {path} has {content}, and Git does not ignore it; add it to .gitignore.'] if code == 1 else []
+
+
+def user_folder(variable: str, default: str) -> Path:
+    """Kubeling's folder in one of the user's directories. Source: the XDG Base Directory Specification."""
+    named = os.environ.get(variable, '')
+    return (Path(named) if os.path.isabs(named) else Path.home() / default) / 'kubeling'

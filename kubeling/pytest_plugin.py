@@ -1,0 +1,337 @@
+"""The pytest plugin: the fixtures `cluster`, `shared_cluster` and `local_cluster`, seeds, and async tests.
+
+It runs the async tests and fixtures that use a cluster on Kubeling's event loop, and leaves all others to
+pytest-asyncio or anyio. pytest loads this module in every run, so the cluster is imported at its first use.
+With an old pytest or pluggy it leaves out its hooks around tests, and its fixtures say what to upgrade.
+"""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+import os
+import shlex
+import sys
+from collections.abc import Callable, Generator, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager
+from datetime import UTC, datetime
+from functools import cache
+from typing import Any
+
+import pytest
+
+from kubeling.seeds import SEEDS
+
+_RUNNER = '_kubeling_runner'
+_NEW_ENOUGH = hasattr(pytest, 'StashKey') and 'wrapper' in inspect.signature(pytest.hookimpl).parameters
+_TEST: Any = pytest.StashKey[Callable[..., Any]]() if _NEW_ENOUGH else None
+
+
+def _hook(**options: Any) -> Callable[[Callable[..., Any]], Any]:
+    """`pytest.hookimpl`, or no hook at all where pytest or pluggy would refuse it."""
+    return pytest.hookimpl(**options) if _NEW_ENOUGH else lambda _: None
+
+
+@cache
+def _testing() -> Any:
+    if not _NEW_ENOUGH:
+        needs = "Kubeling's fixtures need pytest 7 and pluggy 1.2, or newer ones"
+        pytest.fail(f'{needs}. Run: pip install --upgrade pytest pluggy', pytrace=False)
+    import kubeling.testing  # noqa: PLC0415
+
+    return kubeling.testing
+
+
+def moment(text: str) -> datetime:
+    """Parse a time in ISO 8601. Without a time zone it is local."""
+    return datetime.fromisoformat(text).astimezone(UTC)
+
+
+def releases(text: str) -> tuple[str, ...]:
+    """Parse a list of releases of Kubernetes."""
+    from kcore.features.gates import gates_of  # noqa: PLC0415
+    from kcore.features.table import RELEASES  # noqa: PLC0415
+    from kcore.tasks import BadSetting  # noqa: PLC0415
+
+    try:
+        named = RELEASES.values() if text == 'all' else text.split(',')
+        return tuple(dict.fromkeys(gates_of(name).release for name in named))
+    except BadSetting as e:
+        raise argparse.ArgumentTypeError(str(e).partition(': ')[2]) from None
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup('kubeling')
+    group.addoption('--kubeling-seed', type=int, metavar='N', help='Seed of test clusters; default: random.')
+    group.addoption(
+        '--kubeling-start', type=moment, metavar='TIME', help='Start of clusters with patch_time; default: now.'
+    )
+    group.addoption('--kubeling-pods', choices=('simulated', 'process'), help='Default kind of pods of the fixtures.')
+    group.addoption(
+        '--kubeling-pod-network', choices=('loopback', 'private'), help='Default pod network of the fixtures.'
+    )
+    group.addoption('--kubeling-from', metavar='FILE', help='Start the fixtures from a file of `kctl cluster save`.')
+    group.addoption('--kubeling-trust', action='store_true', help='Let the pods of that file reach this machine.')
+    group.addoption(
+        '--kubeling-kubernetes', type=releases, metavar='1.NN,...', default=(),
+        help='Run each test that uses a cluster fixture on these releases of Kubernetes, or on "all".',
+    )  # fmt: skip
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    chosen = metafunc.config.getoption('kubeling_kubernetes')
+    pinned = any(
+        {'kubernetes', 'snapshot'} & mark.kwargs.keys() for mark in metafunc.definition.iter_markers('kubeling')
+    )
+    if len(chosen) > 1 and 'kubeling_kubernetes' in metafunc.fixturenames and not pinned:
+        metafunc.parametrize('kubeling_kubernetes', chosen, indirect=True, scope='session')
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line('markers', 'kubeling(**options): options of the fixture `cluster`; runs an async test')
+    SEEDS.choose(config.getoption('kubeling_seed'))
+    SEEDS.start = config.getoption('kubeling_start')
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Let other plugins' fixtures override ours. Otherwise the plugin that happens to be loaded last would win.
+
+    pytest has no public way to do this. Where it keeps fixtures in neither of these places, the order stays.
+    """
+
+    def is_ours(definition: Any) -> bool:
+        return getattr(definition.func, '__module__', None) == __name__
+
+    manager = getattr(session, '_fixturemanager', None)
+    for name in ('kubeling', 'local_cluster', 'cluster_options', 'cluster', 'shared_cluster'):
+        last_wins = getattr(manager, '_arg2fixturedefs', {}).get(name)
+        first_wins = getattr(manager, '_arg2node2fixturedefs', {}).get(name, {}).get(session)
+        for definitions, reverse in ((last_wins, True), (first_wins, False)):
+            if isinstance(definitions, list):
+                definitions.sort(key=is_ours, reverse=reverse)
+
+
+# --- fixtures
+
+
+@pytest.fixture(scope='session')
+def kubeling_kubernetes(request: pytest.FixtureRequest) -> str:
+    """The release of `--kubeling-kubernetes` on which this test runs; empty without the option."""
+    return str(getattr(request, 'param', next(iter(request.config.getoption('kubeling_kubernetes')), '')))
+
+
+@pytest.fixture(scope='session')
+def local_cluster(_kubeling_processes: Any) -> Any:
+    """A cluster of separate processes with one node, for the whole run; see `local_cluster.kubeconfig`."""
+    return _kubeling_processes
+
+
+@pytest.fixture(scope='session')
+def kubeling(_kubeling_processes: Any) -> Any:
+    """The earlier name of `local_cluster`."""
+    return _kubeling_processes
+
+
+@pytest.fixture(scope='session')
+def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -> Iterator[Any]:
+    """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
+    network = pytestconfig.getoption('kubeling_pod_network')
+    with _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes, **_file(pytestconfig)) as made:
+        yield made
+
+
+def _file(config: pytest.Config) -> dict[str, Any]:
+    """The arguments that `--kubeling-from` stands for. A test may have left the directory in which pytest began."""
+    name = config.getoption('kubeling_from')
+    return (
+        {'from_file': config.invocation_params.dir / name, 'trust': config.getoption('kubeling_trust')} if name else {}
+    )
+
+
+@pytest.fixture(scope='session')
+def cluster_options() -> dict[str, Any]:
+    """Arguments of `Cluster` for `cluster` and `shared_cluster`. Override this fixture to change them."""
+    return {}
+
+
+@pytest.fixture
+def cluster(
+    request: pytest.FixtureRequest, _kubeling_runner: Any, cluster_options: dict[str, Any], kubeling_kubernetes: str
+) -> Iterator[Any]:
+    """A new Kubernetes cluster for this test. `@pytest.mark.kubeling(nodes=3)` sets its options."""
+    options = dict(cluster_options)
+    for marker in reversed(list(request.node.iter_markers('kubeling'))):
+        options |= marker.kwargs
+    yield from _entered(request, _kubeling_runner, options | getattr(request, 'param', {}), kubeling_kubernetes)
+
+
+@pytest.fixture(scope='session')
+def shared_cluster(
+    request: pytest.FixtureRequest,
+    _kubeling_shared_runner: Any,
+    cluster_options: dict[str, Any],
+    kubeling_kubernetes: str,
+) -> Iterator[Any]:
+    """One Kubernetes cluster for the whole run. Each test gets a new `shared_cluster.namespace`."""
+    yield from _entered(request, _kubeling_shared_runner, cluster_options, kubeling_kubernetes)
+
+
+def _entered(request: pytest.FixtureRequest, runner: Any, options: dict[str, Any], release: str) -> Iterator[Any]:
+    if release and 'snapshot' not in options:
+        options = {'kubernetes': release, **options}
+    if (pods := request.config.getoption('kubeling_pods')) and not options.keys() & {'time', 'snapshot'}:
+        options = {'pods': pods, **options}
+    if (network := request.config.getoption('kubeling_pod_network')) and 'snapshot' not in options:
+        options = {'pod_network': network, **options}
+    if not options.keys() & {'from_file', 'snapshot'}:
+        options = {**_file(request.config), **options}
+    with runner.portal(_testing().Cluster(**options)) as portal:
+        yield portal
+
+
+@pytest.fixture(scope='session')
+def _kubeling_shared_runner() -> Iterator[Any]:
+    with closing(_testing().runner.Runner()) as runner:
+        yield runner
+
+
+@pytest.fixture
+def _kubeling_runner(request: pytest.FixtureRequest) -> Iterator[Any]:
+    if '_kubeling_shared_runner' in request.fixturenames:
+        with request.getfixturevalue('shared_cluster').isolated():
+            yield request.getfixturevalue('_kubeling_shared_runner')
+    else:
+        with closing(_testing().runner.Runner(mostly_async=_TEST in request.node.stash)) as runner:
+            yield runner
+
+
+# --- async tests and fixtures
+
+
+def _makes_cluster(function: Any) -> bool:
+    """Whether the test's own code names `Cluster`, directly or through a module."""
+    testing, function = sys.modules.get('kubeling.testing'), inspect.unwrap(function)
+    if not hasattr(function, '__code__'):
+        return False
+    names = function.__code__.co_names
+    if {'kubeling', 'kubeling.testing'} & {*names} and 'Cluster' in names:  # its module may not be imported yet
+        return True
+    values = [function.__globals__.get(name) for name in names] if testing else []
+    values += [vars(module).get('Cluster') for module in values if inspect.ismodule(module) and 'Cluster' in names]
+    return any(value is getattr(testing, 'Cluster', ...) for value in values)
+
+
+@contextmanager
+def _on_foreign_loop(is_async: bool) -> Iterator[None]:
+    """Let `Cluster()` know that it would get real time by accident."""
+    before, SEEDS.on_foreign_loop = SEEDS.on_foreign_loop, is_async
+    try:
+        yield
+    finally:
+        SEEDS.on_foreign_loop = before
+
+
+@_hook(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    SEEDS.rewind()
+    if not isinstance(item, pytest.Function):
+        return
+    names, is_async = item.fixturenames, inspect.iscoroutinefunction(item.obj)
+    wants_loop = is_async and (item.get_closest_marker('kubeling') or _makes_cluster(item.obj))
+    if wants_loop or {_RUNNER, '_kubeling_shared_runner'}.intersection(names):
+        definitions = item._fixtureinfo.name2fixturedefs
+        wider = [name for name in names if name in definitions and definitions[name][-1].scope != 'function']
+        item.fixturenames = list(dict.fromkeys([*wider, _RUNNER, *names]))
+        if is_async:
+            item.stash[_TEST] = item.obj
+
+
+@_hook(wrapper=True, tryfirst=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
+    __tracebackhide__ = True
+    is_async = isinstance(item, pytest.Function) and inspect.iscoroutinefunction(item.obj)
+    with _on_foreign_loop(is_async and _TEST not in item.stash):
+        return (yield)
+
+
+@_hook(wrapper=True, tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
+    __tracebackhide__ = True
+    runner: Any = pyfuncitem.funcargs.get(_RUNNER)
+    if runner is None:
+        return (yield)
+    with pytest.MonkeyPatch.context() as patch:
+        if test := pyfuncitem.stash.get(_TEST, None):
+            patch.setattr(pyfuncitem, 'obj', lambda **arguments: runner.run(test(**arguments)))
+        result = yield
+
+    async def end() -> None:
+        _testing().core.end_test(runner.loop, None)
+
+    runner.run(end())
+    return result
+
+
+@_hook(wrapper=True, tryfirst=True)
+def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Generator[None, object, object]:
+    __tracebackhide__ = True
+    function: Any = fixturedef.func
+    name = _RUNNER if fixturedef.scope == 'function' else '_kubeling_shared_runner'
+    is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+    if not is_async or name not in request.fixturenames:
+        with _on_foreign_loop(is_async):
+            return (yield)
+    runner = request.getfixturevalue(name)
+    if inspect.ismethod(function) and isinstance(request.instance, type(function.__self__)):
+        function = function.__func__.__get__(request.instance)
+
+    def synchronous(**arguments: Any) -> Iterator[Any]:
+        if inspect.iscoroutinefunction(function):
+            yield runner.run(function(**arguments))
+        else:
+            block = asynccontextmanager(function)(**arguments)
+            yield runner.run(block.__aenter__())
+            runner.run(block.__aexit__(None, None, None))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(fixturedef, 'func', synchronous)
+        return (yield)
+
+
+# --- reports
+
+
+def _hide_plumbing(excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+    errors = sys.modules.get('kubeling.testing.errors')
+    if errors and (own := errors.own_frames(excinfo.value, excinfo.tb)):
+        excinfo.traceback = type(excinfo.traceback)(own)
+
+
+@_hook(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    if call.excinfo is not None:
+        runner = (getattr(item, 'funcargs', None) or {}).get(_RUNNER)
+        if runner is not None and call.when != 'teardown':
+            _testing().core.end_test(runner.loop, call.excinfo.value)
+        if not item.config.getoption('fulltrace', False):
+            _hide_plumbing(call.excinfo)
+    report = yield
+    if report.failed and (SEEDS.drawn or '_kubeling_shared_runner' in getattr(item, 'fixturenames', ())):
+        test = f'{os.path.relpath(item.path, item.config.invocation_params.dir)}::{item.nodeid.partition("::")[2]}'
+        title, words = f'Kubeling seed {SEEDS.first}', ['pytest', test, f'--kubeling-seed={SEEDS.first}']
+        if SEEDS.start:
+            start = SEEDS.start.isoformat().replace('+00:00', 'Z')
+            title, words = f'{title}, start {start}', [*words, f'--kubeling-start={start}']
+        for name in ('pods', 'pod-network', 'from'):
+            if value := item.config.getoption(f'--kubeling-{name}'):
+                words.append(f'--kubeling-{name}={value}')
+        if item.config.getoption('kubeling_trust'):
+            words.append('--kubeling-trust')
+        if chosen := item.config.getoption('kubeling_kubernetes'):
+            words.append(f'--kubeling-kubernetes={",".join(chosen)}')
+        add = getattr(report.longrepr, 'addsection', lambda *section: report.sections.append(section))
+        add(title, f'replay: {shlex.join(words)}')
+    return report

@@ -1,0 +1,27 @@
+"""A whole Kubernetes inside a test, with time and faults under control. See `kctl help testing-your-operator`."""
+
+from knode.runtime.scripts import Container
+from kubeling.testing.calls import Call, Calls
+from kubeling.testing.core import Cluster
+from kubeling.testing.errors import ClusterFailed, CommandFailed, UsageError
+from kubeling.testing.journal import Write
+from kubeling.testing.local import LocalCluster, local_cluster
+from kubeling.testing.parts import Snapshot
+from kubeling.testing.runner import run
+from kubeling.testing.synchronous import SyncCluster
+
+__all__ = [
+    'Call',
+    'Calls',
+    'Cluster',
+    'ClusterFailed',
+    'CommandFailed',
+    'Container',
+    'LocalCluster',
+    'Snapshot',
+    'SyncCluster',
+    'UsageError',
+    'Write',
+    'local_cluster',
+    'run',
+]

@@ -1,0 +1,99 @@
+"""The API requests of the code under test, and the least RBAC role that allows them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, TypedDict, Unpack
+
+from kapi.faults.rule import Match, Request
+from kcore import goyaml
+from kubeling.testing.errors import UsageError, as_usage
+
+
+class Filter(TypedDict, total=False):
+    """The keyword arguments that select calls. See `kapi.faults.rule.Match`."""
+
+    verb: str | Sequence[str]
+    resource: str | Sequence[str]
+    namespace: str
+    name: str
+    user: str
+    user_agent: str
+
+
+def match_of(given: Filter) -> Match:
+    rest: dict[str, Any] = dict(given)
+    if unknown := sorted(rest.keys() - Filter.__annotations__.keys()):
+        raise UsageError(
+            f'unknown argument {unknown[0]!r}; requests are selected by {", ".join(Filter.__annotations__)}'
+        )
+    verbs, resources = (
+        (v,) if isinstance(v, str) else tuple(v) for v in (rest.pop('verb', ()), rest.pop('resource', ()))
+    )
+    with as_usage():
+        return Match(verbs, resources, **rest)
+
+
+@dataclass(slots=True)
+class Call:
+    time: datetime
+    verb: str
+    resource: str
+    """The resource as RBAC names it: `pods` or `pods/status`."""
+    namespace: str
+    name: str
+    request: Request = field(repr=False)
+    created: bool = field(default=False, repr=False)
+    """A patch or an update that created its object, which needs the right to create."""
+
+    @staticmethod
+    def of(time: datetime, request: Request) -> Call:
+        info = request.info
+        return Call(
+            time, info.verb, f'{info.plural}/{info.subresource}'.rstrip('/'), info.namespace, info.name, request
+        )
+
+
+class Role(dict[str, Any]):
+    """A manifest that prints as YAML."""
+
+    def __str__(self) -> str:
+        return goyaml.dump(dict(self), sort_keys=False)
+
+
+class Calls(list[Call]):
+    def __init__(self, calls: Iterable[Call] = (), check: Callable[[Match], None] | None = None) -> None:
+        """check: called with the selection of each `where`."""
+        super().__init__(calls)
+        self._check = check
+
+    def where(self, **selection: Unpack[Filter]) -> Calls:
+        matches = match_of(selection)
+        if self._check:
+            self._check(matches)
+        return Calls((call for call in self if matches(call.request)), self._check)
+
+    def role(self, name: str = 'operator') -> Role:
+        """A Role if all calls stayed in one namespace, and a ClusterRole otherwise."""
+        verbs: dict[tuple[str, str], set[str]] = {}
+        for call in self:
+            needed = {call.verb, 'create'} if call.created else {call.verb}
+            verbs.setdefault((call.request.info.group, call.resource), set()).update(needed)
+        resources: dict[tuple[str, tuple[str, ...]], list[str]] = {}
+        for (group, resource), used in sorted(verbs.items()):
+            resources.setdefault((group, tuple(sorted(used))), []).append(resource)
+        namespaces = {call.namespace for call in self}
+        scope = {'namespace': namespaces.pop()} if len(namespaces) == 1 and '' not in namespaces else {}
+        return Role(
+            apiVersion='rbac.authorization.k8s.io/v1',
+            kind='Role' if scope else 'ClusterRole',
+            metadata={'name': name, **scope},
+            rules=[{'apiGroups': [g], 'resources': names, 'verbs': list(v)} for (g, v), names in resources.items()],
+        )
+
+    def __str__(self) -> str:
+        counts = Counter(f'{call.verb} {call.resource}' for call in self)
+        return '\n'.join(f'{count:6} {what}' for what, count in counts.most_common())

@@ -1,0 +1,95 @@
+"""A cluster of separate processes, as `kctl cluster up` starts it.
+
+With pytest: ask for the fixture `local_cluster`. Elsewhere: `with local_cluster() as c: …`. The cluster has its own
+ports, lies in a temporary directory and ends with the process that started it, however that ends.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from kcore.features.gates import DEFAULT
+from knode.images.layers.removal import remove_tree
+from knode.images.layers.scratch import temporary_directory
+from kubeling.cluster.settings.layout import LOOPBACK
+from kubeling.testing.clock import Duration, seconds
+from kubeling.testing.errors import CommandFailed
+
+WORD_S = 120.0
+"""Longest time for one command."""
+_USUAL: Mapping[str, object] = {
+    'nodes': 1, 'pod-network': LOOPBACK, 'kubernetes-version': DEFAULT.release, 'feature-gates': '',
+    'runtime-config': '',
+}  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class LocalCluster:
+    """A running cluster."""
+
+    data: Path
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The path of an administrator's kubeconfig."""
+        return self.data / 'kubeconfig'
+
+    @property
+    def environment(self) -> Mapping[str, str]:
+        """The environment for programs that find their cluster by KUBECONFIG."""
+        return {**os.environ, 'KUBECONFIG': str(self.kubeconfig)}
+
+    def kctl(self, *args: str, stdin: str | None = None) -> str:
+        """What `kctl` prints. Raises CommandFailed."""
+        return self._run(args, stdin, WORD_S)
+
+    def caught_up(self, *, within: Duration = '60s') -> None:
+        """Wait until the cluster has applied all writes so far, as `kctl caught-up` does. Raises CommandFailed."""
+        limit_s = seconds(within)
+        self._run(('caught-up', f'--timeout={limit_s:f}s'), None, limit_s + WORD_S)
+
+    def _run(self, args: Sequence[str], stdin: str | None, limit_s: float) -> str:
+        argv = [sys.executable, '-m', 'kctl', *args]
+        done = subprocess.run(  # noqa: S603 — our own program
+            argv, env=self.environment, input=stdin, capture_output=True, text=True, check=False, timeout=limit_s
+        )
+        if done.returncode:
+            raise CommandFailed(f'kctl {" ".join(args)}: {done.stderr or done.stdout}')
+        return done.stdout
+
+
+@contextlib.contextmanager
+def local_cluster(
+    *, nodes: int | None = None, stores: int = 1, pod_network: str | None = None, flags: Sequence[str] = (),
+    kubernetes: str = '', from_file: str | os.PathLike[str] | None = None, trust: bool = False,
+) -> Iterator[LocalCluster]:  # fmt: skip
+    """Start a cluster, and delete it at the end of the block.
+
+    nodes:       1 by default.
+    pod_network: as the option of `kctl cluster up`. The user's own default does not apply to tests.
+    kubernetes:  the release to serve; by default the newest.
+    from_file:   a file of `kctl cluster save`, whose settings are then the defaults. trust: as `--trust`.
+    flags:       further ones of `kctl cluster up`.
+
+    Raises CommandFailed.
+    """
+    folder = temporary_directory()
+    made = LocalCluster(folder / 'cluster')
+    where = ('--data-dir', str(made.data))
+    given = {'nodes': nodes, 'stores': stores, 'pod-network': pod_network, 'kubernetes-version': kubernetes or None}
+    usual = {'from': os.fspath(from_file)} if from_file is not None else _USUAL
+    options = {**usual, **{name: value for name, value in given.items() if value is not None}}
+    shape = (*(f'--{name}={value}' for name, value in options.items()), '--with-parent', *['--trust'] * trust)
+    try:
+        made.kctl('cluster', 'up', *where, *shape, *flags)
+        yield made
+        made.kctl('cluster', 'delete', '--yes', *where)
+    finally:
+        with contextlib.suppress(OSError):  # a component that still runs may add a file
+            remove_tree(folder)  # which ends what may still run

@@ -1,0 +1,148 @@
+"""A component of a test cluster as a machine that can fail."""
+
+from __future__ import annotations
+
+import asyncio
+from contextvars import Context
+from typing import Any, cast
+
+from kcore import routine, tasks
+from kcore.sim.live import LiveLoop
+from kcore.sim.loop import HOST
+from kubeling.testing import logs
+from kubeling.testing.clock import Duration, live_loop, seconds
+from kubeling.testing.errors import ClusterFailed
+from kubeling.testing.world import Network, World
+
+
+async def end_tasks(host: str) -> None:
+    """Cancel what a component or an operator has left running."""
+    if isinstance(loop := asyncio.get_running_loop(), LiveLoop):
+        left = [task for task in loop.tasks_of(host) if task is not asyncio.current_task()]
+        await cancel(*left)
+
+
+async def cancel(*running: asyncio.Task[Any]) -> None:
+    if live := [task for task in running if task.cancel()]:
+        await asyncio.wait(live)
+
+
+class Machine:
+    """A component that can fail. Faults take effect at once, and `heal` ends all of them."""
+
+    def __init__(self, world: World, name: str, address: str) -> None:
+        self._world, self.name, self.address = world, name, address
+        self.env = world.env(address)
+        self._net = cast('Network', self.env.net)
+        self._host = f'{name} {id(self)}'
+        self._task: asyncio.Task[None] | None = None
+        self._ending: list[asyncio.Task[None]] = []
+        self._hung = False
+        self.ready = asyncio.Event()
+
+    async def _serve(self) -> None:
+        """Run until cancelled, and set `ready` on the way."""
+        raise NotImplementedError
+
+    def crash(self) -> None:
+        """Cut the power. The machine stays off until `restart` or `heal`."""
+        if self._task is not None:
+            self._net.down = True
+            self._world.switch.kill(self.address)
+            self._cancel()
+            self._power_off()
+            self._world.clock.note_change()
+
+    def restart(self) -> None:
+        """Boot, after a crash if the machine is running."""
+        self.crash()
+        self.boot()
+
+    def hang(self) -> None:
+        """Stop as by SIGSTOP: connections stay open, and nothing answers."""
+        if self._task is not None:
+            self._pause(True)
+            self._hung = True
+            self._world.clock.note_change()
+
+    def partition(self) -> None:
+        """Cut the machine off from all others. It keeps running."""
+        self._world.switch.isolate(self.address)
+        self._world.clock.note_change()
+
+    def slow(self, delay: Duration = '1s') -> None:
+        """Delay all that the machine sends or receives."""
+        self._world.switch.lag_s[self.address] = seconds(delay)
+        self._world.clock.note_change()
+
+    def fill_disk(self) -> None:
+        self._set_disk(full=True)
+        self._world.clock.note_change()
+
+    def heal(self) -> None:
+        self._set_disk(full=False)
+        self._reconnect()
+        self.boot()
+
+    def boot(self) -> None:
+        self._world.clock.note_change()
+        if self._task is None:
+            self._task = Context().run(self._start)
+
+    def _start(self) -> asyncio.Task[None]:
+        world = self._world
+        HOST.set(self._host)
+        if isinstance(loop := asyncio.get_running_loop(), LiveLoop):
+            loop.shuffled.add(self._host)
+        logs.SOURCE.set((self.name, world.clock))
+        if world.shape.time == 'virtual' and world.shape.skip_idle:
+            routine.ACTIVITY.set(world.clock.activity)
+        return tasks.start_detached(self.name, self._run([task for task in self._ending if not task.done()]))
+
+    async def _run(self, earlier: list[asyncio.Task[None]]) -> None:
+        if earlier:
+            await asyncio.wait(earlier)
+        self._net.down = False
+        try:
+            await self._serve()
+        except Exception as e:
+            if asyncio.current_task() is self._task:  # a crashed machine may fail while it ends
+                failure = ClusterFailed(f'{self.name} failed: {str(tasks.causes(e)[0]) or repr(e)}')
+                failure.__cause__ = e
+                self._world.clock.fail(failure)
+
+    async def close(self) -> None:
+        self._reconnect()
+        self._cancel()
+        if self._ending:
+            await asyncio.wait(self._ending)
+        self._world.switch.kill(self.address)
+        await end_tasks(self._host)
+
+    def _cancel(self) -> None:
+        self._resume()
+        self.ready.clear()
+        if self._task is not None:
+            self._task.cancel()
+            self._ending.append(self._task)
+            self._task = None
+
+    def _reconnect(self) -> None:
+        self._resume()
+        self._world.switch.lag_s.pop(self.address, None)
+        self._world.switch.heal(self.address)
+
+    def _resume(self) -> None:
+        if self._hung:
+            self._hung = False
+            self._pause(False)
+
+    def _pause(self, paused: bool) -> None:
+        loop = live_loop('hang()')
+        (loop.pause if paused else loop.resume)(self._host)
+
+    def _power_off(self) -> None:
+        """Lose what only memory holds."""
+
+    def _set_disk(self, *, full: bool) -> None:
+        """Fill or free the disk, if the machine has one."""

@@ -1,0 +1,98 @@
+"""Starts a test cluster from a file of `kctl cluster save`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Literal
+
+from kapi.storage.base import Storage
+from kcore.contracts.localvolumes import SIMULATED
+from kcore.env import Env
+from kcore.features.choice import Wish
+from knode.localvolumes.store import Store
+from knode.node.errors import os_text
+from kubeling.cluster.archives.saved import consent, file
+from kubeling.cluster.archives.saved.adaptation import Copy, Place
+from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes
+from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.settings.layout import ClusterError
+from kubeling.testing.errors import UsageError, as_usage
+from kubeling.testing.shape import Shape, Source
+from kubeling.testing.world import World
+
+SIMULATED_NODES = '127.128.0.0/16'
+"""The addresses of the agents in `Site`, where they are simulated."""
+
+
+@contextlib.contextmanager
+def _opened(path: Path) -> Iterator[file.SavedFile]:
+    try:
+        with as_usage(), file.opened(path) as saved:
+            yield saved
+    except ClusterError as e:
+        raise UsageError(str(e).replace('add --trust', 'pass trust=True, --kubeling-trust or --trust')) from None
+    except OSError as e:
+        raise UsageError(os_text(e)) from None
+
+
+def shaped(
+    shape: Shape, path: Path, *, trust: bool, nodes: int | None, pod_network: Literal['loopback', 'private'] | None
+) -> Shape:
+    """The shape with the file's settings, where the test has given none. Raises UsageError."""
+    with _opened(path) as saved:
+        index, own = saved.index, saved.index.settings
+        if not trust:
+            consent.require(saved, [*consent.of_sizes(saved), *consent.of_nodes(own.nodes * (nodes is None), 0)])
+        choice = index.choice.after(Wish(shape.kubernetes or None))
+    defaults: dict[str, dict[str, object]] = {
+        'api': {'feature_gates': choice.feature_gates, 'runtime_config': choice.runtime_config}, 'node': {},
+    }  # fmt: skip
+    if shape.pods == 'process':
+        for values in defaults.values():
+            values['machine_programs'] = own.machine_programs if trust else 'refuse'
+    settings = {**shape.settings, **{role: {**defaults[role], **shape.settings.get(role, {})} for role in defaults}}
+    return replace(
+        shape, nodes=own.nodes if nodes is None else nodes, pod_network=pod_network or own.pod_network,
+        kubernetes=choice.release, devices=shape.devices or own.devices, settings=settings,
+        from_file=Source(path.absolute(), trust, index.time),
+    )  # fmt: skip
+
+
+async def load(world: World, storage: Storage, env: Env) -> set[str]:
+    """Fill an empty store, and the directories of real nodes. Returns the keys of the pods that were Ready.
+
+    Raises UsageError.
+    """
+    shape, site = world.shape, world.site
+    assert shape.from_file is not None
+    api, manager, has_processes = site.api_config(), site.manager_config(), shape.pods == 'process' and shape.nodes > 0
+    node = site.node_config('node-1') if has_processes else None
+    ranges = Ranges.model_validate({
+        'pods': manager.cluster_cidr, 'services': api.service_cidr, 'balancers': manager.load_balancer_cidr,
+        'nodes': '{}.{}.0.0/16'.format(*node.listen.split('.')) if node else SIMULATED_NODES,
+    })  # fmt: skip
+    with _opened(shape.from_file.path) as saved:
+        saved.verify(() if node else [saved.index.objects])
+        inspector = consent.Inspector(
+            saved.index.choice, has_processes, shape.pod_network == 'private', api.machine_programs == 'allow',
+            has_namespaces=not has_processes or ids_of_new_nodes() is not None,
+        )  # fmt: skip
+        store = (saved.index.store, node.volume_store) if node else (SIMULATED, Path('/simulated'))
+        place = Place(ranges, shape.node_names, 0, *store, Authority(site.folder / 'pki', Env.real()))
+        copy = Copy(saved, place, None if shape.from_file.trust else inspector, env)
+        if node:
+            for directory in (node.volume_store, node.layer_store):
+                env.disk.mkdir(directory)
+            with Files(saved, node.volume_store, node.layer_store, shape.node_names, env).unpacking(sync=False):
+                Store(node.volume_store).open(saved.index.store or env.new_uid()[-12:])
+    await storage.start()
+    try:
+        for key, value in copy.values.items():
+            await storage.create(key, value)
+    finally:
+        await storage.close()
+    return copy.ready

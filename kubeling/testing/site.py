@@ -1,0 +1,173 @@
+"""What a test cluster has on this machine: a directory, credentials, one TLS port, and its components' settings."""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import secrets
+import socket
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import Any, TypeVar
+
+import orjson
+from pydantic import ValidationError
+
+from kapi.config import ApiConfig
+from kcontrol.config import ControlConfig
+from kcore.config import Config, explain
+from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
+from kcore.contracts.simulation import USER as SIMULATOR
+from kcore.contracts.users import NODE_USER, NODES_GROUP
+from kcore.env import Env, RealClock
+from kcore.env.net import BACKLOG
+from knode.agent import simulated_machine
+from knode.images.layers.removal import remove_tree
+from knode.images.layers.scratch import temporary_directory
+from knode.node.config import NodeConfig
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
+from kubeling.cluster.settings.layout import LOCALHOST, PRIVATE, TEST_PORT_BASE, ClusterError, Layout
+from kubeling.testing import deadlock
+from kubeling.testing.errors import UsageError
+from kubeling.testing.shape import Shape
+
+C = TypeVar('C', bound=Config)
+
+API = ('127.255.0.1', 6443)
+"""The API server's address on the simulated network."""
+ADMIN, TESTER = 'kubernetes-admin', 'kubeling:test'
+"""The user of the code under test, and the user of the test's own helpers."""
+MANAGER, SCHEDULER = 'system:kube-controller-manager', 'system:kube-scheduler'
+_RANGES = {'api': ('service_cidr',), 'manager': ('cluster_cidr', 'cluster_dns', 'load_balancer_cidr')}
+
+
+@cache
+def _keys() -> Mapping[str, bytes]:
+    """The keys that all clusters of a process share, so that a snapshot fits each. They are valid in real time."""
+    env, folder = replace(Env.sim(0), clock=RealClock()), Path('/')
+    authority = Authority(folder, env)
+    authority.ensure(Leaf('api-1', 'kube-apiserver', serves=('localhost', LOCALHOST)))
+    authority.signing_key('sa')
+    return {name: env.disk.read(folder / name) for name in env.disk.listdir(folder)}
+
+
+class Site:
+    def __init__(self, shape: Shape, cleanup: ExitStack) -> None:
+        self._shape, self._secret = shape, secrets.token_bytes()
+        self.folder = temporary_directory()
+        cleanup.callback(remove_tree, self.folder)
+        self.authority = _keys()['ca.crt']
+        self._pki = self.folder / 'pki'
+        self._pki.mkdir()
+        for name, content in {**_keys(), 'tokens': self._token_file()}.items():
+            (self._pki / name).write_bytes(content)
+        self._port = 0
+        self._settings = self._of_processes(cleanup) if shape.pods == 'process' else self._of_simulation()
+        self.socket = cleanup.enter_context(socket.create_server((LOCALHOST, self._port), backlog=BACKLOG))
+        cleanup.enter_context(deadlock.guarding(self.socket.getsockname()))
+        self.url = f'https://{LOCALHOST}:{self.socket.getsockname()[1]}'
+
+    def token(self, user: str) -> str:
+        """A user's token.
+
+        Certificates would not do: the simulated network has no TLS, and tokens outlast any `advance`.
+        """
+        return hmac.digest(self._secret, user.encode(), 'sha256').hex()
+
+    def _token_file(self) -> bytes:
+        groups = {ADMIN: 'system:masters', TESTER: 'system:masters', MANAGER: '', SCHEDULER: '', SIMULATOR: ''}
+        groups |= {NODE_USER + name: NODES_GROUP for name in self._shape.node_names}
+        return ''.join(f'{self.token(user)},{user},,{group}\n' for user, group in groups.items()).encode()
+
+    def write_kubeconfig(self, name: str, namespace: str, token: str) -> Path:
+        server = {'server': self.url, 'certificate-authority-data': base64.b64encode(self.authority).decode()}
+        context = {'cluster': 'test', 'user': 'test', 'namespace': namespace}
+        document = {
+            'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'kubeling-test',
+            'clusters': [{'name': 'test', 'cluster': server}], 'users': [{'name': 'test', 'user': {'token': token}}],
+            'contexts': [{'name': 'kubeling-test', 'context': context}],
+        }  # fmt: skip
+        Env.real().disk.replace(self.folder / name, orjson.dumps(document, option=orjson.OPT_INDENT_2), sync=False)
+        return self.folder / name
+
+    def api_config(self) -> ApiConfig:
+        release = self._shape.kubernetes
+        return self._config(ApiConfig, 'api-1', token_auth_file=self._pki / 'tokens', kubernetes_version=release)
+
+    def manager_config(self) -> ControlConfig:
+        return self._config(ControlConfig, 'manager-1', controllers=tuple(self._shape.controllers))
+
+    def node_config(self, name: str) -> NodeConfig:
+        return self._config(NodeConfig, name, **({'devices': self._shape.devices} if self._shape.devices else {}))
+
+    def simulated_shape(self) -> Shape:
+        """The shape of a copy with simulated pods. It keeps the address ranges, which stored objects refer to."""
+        settings = dict(self._shape.settings)
+        for role, names in _RANGES.items():
+            own = self._settings[f'{role}-1']
+            settings[role] = {**{name: own[name] for name in names if name in own}, **settings.get(role, {})}
+        return replace(self._shape, pods='simulated', settings=settings)
+
+    def _config(self, model: type[C], name: str, **more: Any) -> C:
+        role, values = name.partition('-')[0], self._settings[name] | more
+        for given in (self._shape.settings.get(key, {}) for key in (role, name)):
+            for key, value in given.items():
+                values[key] = values.get(key, {}) | value if isinstance(value, dict) else value
+        try:  # `model(...)` would read KAPI_* and the like, which are meant for other clusters
+            config: C = model.__pydantic_validator__.validate_python(values, self_instance=model.__new__(model))
+        except ValidationError as e:
+            raise UsageError(f'settings of {role}: {"; ".join(explain(e))}') from None
+        return config
+
+    def _of_simulation(self) -> dict[str, dict[str, Any]]:
+        pki, unused = self._pki, self.folder / 'kubeconfig'
+        found: dict[str, dict[str, Any]] = {
+            'api-1': {
+                'listen': f'{API[0]}:{API[1]}', 'tls_cert': pki / 'api-1.crt', 'tls_key': pki / 'api-1.key',
+                'client_ca': pki / 'ca.crt', 'service_account_signing_key_file': pki / 'sa.key', 'addons': True,
+            },
+            'manager-1': {
+                'kubeconfig': unused, 'identity': 'manager-1', 'cluster_signing_cert_file': pki / 'ca.crt',
+                'cluster_signing_key_file': pki / 'ca.key',
+            },
+        }  # fmt: skip
+        if self._shape.pod_network == PRIVATE:
+            found['api-1']['service_cidr'], found['manager-1']['cluster_cidr'] = SERVICE_CIDR, CLUSTER_CIDR
+        for n, name in enumerate(self._shape.node_names, 1):
+            own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'listen': f'127.128.0.{n}:10250'}
+            found[name] = {**simulated_machine.SETTINGS, **own}
+        return found
+
+    def _of_processes(self, cleanup: ExitStack) -> dict[str, dict[str, Any]]:
+        """Claims a block of loopback addresses, and takes the settings of `kctl cluster up`."""
+        from kubeling.cluster.directory import claims  # noqa: PLC0415 — Linux only
+        from kubeling.cluster.lifecycle import places  # noqa: PLC0415 — Linux only
+        from kubeling.cluster.plan import Plan  # noqa: PLC0415
+        from kubeling.cluster.settings import network  # noqa: PLC0415 — Linux only
+
+        if not claims.SOCKETS.exists():
+            raise UsageError('pods="process" needs Linux')
+        env, nodes = Env.real(), self._shape.nodes
+        layout = Layout(
+            self.folder, stores=1, nodes=nodes, managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)
+        )
+        try:
+            network.require_namespaces(layout := network.chosen(layout, self._shape.pod_network, None, None))
+        except ClusterError as e:
+            raise UsageError(str(e)) from None
+        with claims.turn():
+            layout = places.choose(layout, env, movable=True)
+            cleanup.enter_context(claims.held(layout, env))
+        self._port = layout.address('api', 1)[1] if nodes else 0
+        plan = Plan(layout, env)
+        plan.prepare()
+        models: dict[str, type[Config]] = {'api': ApiConfig, 'manager': ControlConfig, 'node': NodeConfig}
+        return {
+            c.name: models[c.role].load(c.flags, prog=c.name).model_dump(exclude_unset=True)
+            for c in plan.components()
+            if c.role in models
+        }

@@ -1,0 +1,45 @@
+"""The answer of the route `why` as text, and the times, objects and authors that the history names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from textwrap import indent
+
+from kcore.meta.objects import Obj
+from kcore.meta.times import parse_time
+from kubeling.text.columns import aligned
+
+
+def lines(answer: Obj) -> Iterator[str]:
+    if not answer['findings']:
+        yield f'{label(answer["object"])}: {answer["summary"]}\n'
+    for finding in answer['findings']:
+        yield f'{label(finding["object"])}: {finding["message"]}'
+        yield from (indent(detail.rstrip(), '  ') for detail in finding['details'])
+        if table := finding.get('table'):
+            yield f'\n{indent(aligned([table["columns"], *table["rows"]]), "  ")}\n'
+        if output := finding.get('output'):
+            yield '  Its last output:'
+            yield from (f'  │ {line}'.rstrip() for line in output)
+        yield from (f'  → {advice}' for advice in finding['advice'])
+        yield ''
+    for chain in answer['chains']:
+        yield chain['question']
+        for number, step in enumerate(chain['steps']):
+            link = 'probably because ' if step.get('inferred') else 'because ' if number else ''
+            yield f'  {link}{label(step["object"])}: {step["summary"]}'
+            yield f'      {local(step["time"])} by {author(step["author"])}'
+        yield ''
+    yield from answer['notes']
+
+
+def local(timestamp: str) -> str:
+    return parse_time(timestamp).astimezone().strftime('%Y-%m-%d %H:%M:%S')
+
+
+def label(ref: Obj) -> str:
+    return f'{ref["kind"].lower()}/{ref["name"]}'
+
+
+def author(found: Obj) -> str:
+    return f'{found["text"]}, reconcile {found["reconcile"]}' if 'reconcile' in found else str(found['text'])

@@ -1,0 +1,224 @@
+"""A cluster in a temporary directory that ends with the process that uses it.
+
+A second process, the keeper, runs the cluster in a session of its own. The two share a socket. The keeper cleans up
+when the socket closes, and the user's process cleans up when the keeper has died. So either one may get SIGKILL.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import shutil
+import signal
+import socket
+import sys
+import tempfile
+import traceback
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, NoReturn
+
+import psutil
+
+from kcore import imports
+from kcore.contracts.capabilities import NO_IMAGES
+from kcore.env import Env
+from kcore.features.choice import Wish
+from kcore.tasks import causes
+from knode.images.layers.removal import remove_tree
+from knode.images.layers.scratch import temporary_directory
+from knode.node.errors import os_text
+from kubeling.cluster import release
+from kubeling.cluster.directory import clusters, lock
+from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.lifecycle import cluster, environment, launch
+from kubeling.cluster.reports import status
+from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.settings.layout import TEST_PORT_BASE, ClusterError, Layout
+from kubeling.cluster.supervisor.pods import kill_pods
+
+MARK = 'KUBELING_RUN_DIR'
+"""This variable identifies the command's processes, also those whose parent has exited."""
+GRACE_S = 5.0
+
+
+@dataclass
+class Throwaway:
+    simulated: bool
+    shape: Mapping[str, Any]
+    """Arguments of `cluster.shape`."""
+    logs: Path | None
+    """The directory that gets a copy of the components' logs at the end."""
+    wish: Wish = field(default_factory=Wish)
+    source: Path | None = None
+    """The saved cluster that this one is a copy of."""
+    trust: bool = False
+    _env: Env = field(default_factory=Env.real)
+
+    def __enter__(self) -> Throwaway:
+        self._folder = temporary_directory().resolve()
+        self._command: list[psutil.Process] = []
+        self._socket, theirs = socket.socketpair()
+        self._keeper = os.fork()
+        if not self._keeper:
+            self._socket.close()
+            self._keep(theirs)
+        theirs.close()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._socket.close()
+        os.waitpid(self._keeper, 0)
+        if self._folder.exists():
+            self._end_command()
+            self._remove()
+
+    def wait_until_ready(self) -> dict[str, str]:
+        """Wait for the cluster, and return the command's environment. Raises ClusterError."""
+        with self._socket.makefile() as lines:
+            outcome, _, detail = lines.readline().rstrip('\n').partition(' ')
+        if outcome != 'ready':
+            raise ClusterError(detail or 'the cluster ended during its start.')
+        own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder)}
+        if (layout := Layout.load(self._folder, self._env)) and layout.registry:
+            own['KUBELING_REGISTRY'] = layout.registry_host
+        return environment.variables(Path(detail)) | own
+
+    def adopt(self, pid: int) -> None:
+        """End this process with the cluster, even if it clears its environment."""
+        with suppress(ConnectionError):
+            self._socket.sendall(b'%d\n' % pid)
+
+    def _keep(self, peer: socket.socket) -> NoReturn:
+        try:
+            os.setsid()
+            signal.signal(signal.SIGTERM, lambda *_: None)  # a CI runner signals all processes; the command ends first
+            try:
+                with suppress(ConnectionError):
+                    self._serve(peer)
+            finally:
+                self._remove()
+        except BaseException:
+            traceback.print_exc()
+        finally:
+            os._exit(0)
+
+    def _serve(self, peer: socket.socket) -> None:
+        try:
+            with self._started() as kubeconfig:
+                peer.sendall(f'ready {kubeconfig}\n'.encode())
+                for line in peer.makefile():
+                    with suppress(psutil.NoSuchProcess):
+                        self._command.append(psutil.Process(int(line)))
+                self._end_command()
+        except* ClusterError as e:
+            kept = str(self.logs or 'the directory of --logs')
+            text = ' '.join(str(causes(e)[0]).replace(str(self._folder / 'logs'), kept).split())
+            peer.sendall(f'failed {text}\n'.encode())
+
+    @contextmanager
+    def _started(self) -> Iterator[Path]:
+        shape, wish, origin, progress = self.shape, self.wish, None, Progress(self._env, quiet=True)
+        with ExitStack() as stack:
+            try:
+                if self.source:
+                    with imports.quickly():
+                        from kubeling.cluster.archives.saved import file, start  # noqa: PLC0415
+
+                    saved = stack.enter_context(file.opened(self.source))
+                    origin = start.Origin(saved, self.trust, self._folder, durable=False)
+                    shape, wish = origin.options(shape, wish, progress)
+                layout = cluster.shape(self._folder, self._env, port_base=TEST_PORT_BASE, **shape)
+                release.leave(layout, wish, self._env, new=True)
+                kubeconfig = stack.enter_context(
+                    _simulated(layout, wish, self.source, self.trust)
+                    if self.simulated
+                    else _processes(layout, self._env, progress, origin.launched if origin else launch.launched)
+                )
+            except OSError as e:
+                raise ClusterError(f'{os_text(e)}.') from e
+            yield kubeconfig
+
+    def _end_command(self) -> None:
+        left = _stop([*self._command, *self._marked()], signal.SIGTERM)
+        _stop([*left, *self._marked()], signal.SIGKILL)
+
+    def _marked(self) -> Iterator[psutil.Process]:
+        began = psutil.Process().create_time()
+        for pid in psutil.pids():
+            with suppress(psutil.Error):
+                process = psutil.Process(pid)
+                if process.create_time() >= began and process.environ().get(MARK) == str(self._folder):
+                    yield process
+
+    def _remove(self) -> None:
+        """Delete the cluster. Its data are not needed again, so neither components nor pods get a grace period."""
+        try:
+            if not self.simulated:
+                _stop(clusters.of(Layout(self._folder), self._env).values(), signal.SIGKILL)
+                for node in self._folder.glob('node-*/'):
+                    kill_pods(node, self._env)
+            if self.logs and (self._folder / 'logs').exists():
+                for log in (self._folder / 'logs').iterdir():
+                    shutil.copy(log, self.logs)
+        except OSError as e:
+            print(f'kubeling: {e}', file=sys.stderr)
+        finally:
+            remove_tree(self._folder)
+
+
+@contextmanager
+def _processes(
+    layout: Layout, env: Env, progress: Progress, launched: Callable[..., AbstractContextManager[tuple[Layout, int]]]
+) -> Iterator[Path]:
+    owner, _open_until_exit = os.pipe()
+    with (
+        lock.exclusive(layout, env) as held,
+        launched(layout, env, held, progress.say, owner=owner, movable=True) as (placed, reports),
+    ):
+        launch.wait_until_up(placed, reports, env, progress)
+    if 'registry' in placed.image_sources:
+        for table in asyncio.run(status.capabilities(placed, env)):
+            if NO_IMAGES in table:
+                print(f'kubeling: this cluster runs no images of registries.\n{table}', file=sys.stderr)
+    yield layout.kubeconfig
+
+
+@contextmanager
+def _simulated(layout: Layout, wish: Wish, source: Path | None, trust: bool) -> Iterator[Path]:
+    with imports.quickly():
+        from kubeling.testing import Cluster, UsageError  # noqa: PLC0415 — imports every component
+
+    tempfile.tempdir = str(layout.data)
+    layout.log('cluster').parent.mkdir()
+    logging.basicConfig(
+        filename=layout.log('cluster'), level=logging.INFO, format='%(asctime)s %(name)s %(message)s', force=True
+    )
+    api: dict[str, Any] = {'feature_gates': wish.feature_gates or (), 'runtime_config': wish.runtime_config or ()}
+    settings = {'api': api}
+    if layout.is_private:
+        api['service_cidr'], settings['manager'] = layout.service_range, {'cluster_cidr': layout.pod_range}
+    shape: dict[str, Any] = {'nodes': layout.nodes, 'stores': layout.stores, 'kubernetes': wish.release or ''}
+    shape |= {'from_file': source, 'trust': trust, 'pod_network': layout.pod_network} if source else {}
+    with ExitStack() as stack:
+        try:
+            running = stack.enter_context(Cluster(time='real', settings=settings, devices=layout.devices, **shape))
+        except UsageError as e:
+            raise ClusterError(str(e)) from e
+        yield running.kubeconfig
+
+
+def _stop(roots: Iterable[psutil.Process], number: signal.Signals) -> list[psutil.Process]:
+    """Signal the processes and their descendants. Returns those that still run after the grace period."""
+    found: dict[psutil.Process, None] = {}
+    for root in roots:
+        with suppress(psutil.Error):
+            if root not in found:
+                found |= dict.fromkeys([root, *root.children(recursive=True)])
+    for process in found:
+        with suppress(psutil.Error):
+            process.send_signal(number)
+    return survivors(found, GRACE_S)

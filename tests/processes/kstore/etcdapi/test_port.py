@@ -1,0 +1,14 @@
+"""The client port of a member serves three protocols, and its pages for probes."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+
+def test_a_member_loads_the_door_only_as_far_as_its_clients_need_it():
+    program = """import sys, kstore.server
+assert not {'hpack', 'httptools', 'kstore.etcdapi.front'} & sys.modules.keys()
+import kstore.etcdapi.front
+assert not {'google.protobuf', 'prometheus_client', 'aiohttp'} & sys.modules.keys()"""
+    subprocess.run([sys.executable, '-c', program], check=True)

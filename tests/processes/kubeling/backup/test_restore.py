@@ -1,0 +1,207 @@
+"""Backup files, and what a restore makes of good and bad ones."""
+
+import asyncio
+import io
+import os
+from pathlib import Path
+
+import orjson
+import pytest
+
+from kcore.env import Env
+from kcore.features.choice import Wish
+from kctl.main import main
+from knode.localvolumes import archive
+from kstore.client import StoreClient
+from kstore.engine.disk import LmdbBackend
+from kstore.engine.layers import Engine
+from kstore.errors import BadRequest
+from kstore.state.fsm import StoreFsm
+from kubeling.cluster import release
+from kubeling.cluster.archives.backup.file import contents, writing
+from kubeling.cluster.archives.backup.relocation import HOSTNAME, Relocation
+from kubeling.cluster.archives.backup.restore import Wishes, restore
+from kubeling.cluster.archives.backup.save import save
+from kubeling.cluster.lifecycle import places
+from kubeling.cluster.machines import founding, settings
+from kubeling.cluster.machines.keys import SharedKeys
+from kubeling.cluster.machines.settings import Options
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings.layout import ClusterError, Layout
+from tests.support.paths import TESTS
+
+STORE = 'storage.kubeling.dev/store'
+
+
+def files(root):
+    return {path: path.is_file() and path.read_bytes() for path in root.rglob('*') if path.name != '.lock'}
+
+
+def write(file, layout, env, /, *volumes, **head):
+    """A backup whose volumes each hold the file `value`."""
+    (source := file.with_suffix('.tree')).mkdir()
+    (source / 'value').write_text('saved')
+    archive.pack(str(source), stream := io.BytesIO())
+    keys = SharedKeys.read(layout.pki, env).files
+    head = {'layout': (layout.data / 'cluster.json').read_text(), 'keys': keys} | head
+    with writing(file, head, 'secret', env) as writer:
+        for volume in volumes:
+            about = {'kind': 'volume', 'name': 'v', 'owner': 'a/b', 'store': 's', 'nodes': ['node-1'], 'size': 1}
+            writer.begin(about | volume)
+            writer.write(stream.getvalue()[: volume.get('cut')])
+            writer.end(volume.get('outcome', {}))
+    return file
+
+
+@pytest.fixture
+def value(layout):
+    """A file in the volume `v` of the cluster."""
+    (folder := layout.data / 'persistent-volumes/v/data').mkdir(parents=True)
+    (folder / 'value').write_text('newer')
+    return folder / 'value'
+
+
+async def test_a_restore_keeps_the_data_that_it_replaces_and_skips_the_volumes_that_it_is_told_to(layout, env, value):
+    failed = {'name': 'w', 'owner': '', 'cut': 9, 'outcome': {'error': 'silent'}}
+    file = write(layout.data.parent / 'backup', layout, env, failed, {})
+    for wishes in (Wishes(leave=frozenset({'node-1'})), Wishes(leave=frozenset({'a/b'})), Wishes(volumes=False)):
+        assert not (await restore(file, 'secret', layout.data, wishes, Env.real())).volumes
+        assert value.read_text() == 'newer'
+    done = await restore(file, 'secret', layout.data, Wishes(), env)
+    [kept] = layout.data.glob('persistent-volumes/.replaced/*')
+    assert (value.read_text(), (kept / 'data/value').read_text()) == ('saved', 'newer')
+    assert f'The earlier data of v (a/b) are kept in {kept}.' in done.notes
+    assert sorted(os.listdir(layout.data / 'persistent-volumes')) == ['.id', '.replaced', 'v']
+
+
+@pytest.mark.parametrize(
+    ('volume', 'head', 'why'),
+    [
+        ({'name': '../../escaped'}, {}, 'wrong name'),
+        ({'name': '.id'}, {}, 'wrong name'),
+        ({'name': 'w', 'store': '/etc'}, {}, 'wrong store'),
+        ({'name': 'w', 'cut': 9}, {}, 'cannot be unpacked'),
+        ({}, {'keys': {}}, 'does not describe a cluster'),
+        ({}, {'layout': '{"data": "/"}'}, 'does not describe a cluster'),
+        ({}, {'format': 3}, 'has the format 3'),
+    ],
+)
+async def test_a_hostile_backup_changes_nothing(layout, env, value, tmp_path, *, volume, head, why):
+    file = write(tmp_path / 'backup', layout, env, {}, volume, **head)
+    before = files(tmp_path)
+    with pytest.raises(ClusterError, match=why):
+        await restore(file, 'secret', layout.data, Wishes(), env)
+    assert files(tmp_path) == before
+
+
+async def test_a_damaged_file_a_wrong_passphrase_and_a_misspelt_name_change_nothing(layout, env, value, tmp_path):
+    file = write(tmp_path / 'backup', layout, env, {})
+    whole, before = file.read_bytes(), files(layout.data)
+    assert b'PRIVATE KEY' not in whole
+    for content, passphrase, leave, why in (
+        (whole, 'wrong', (), 'has another passphrase'),
+        (whole, 'secret', ('nod-1',), "no volume of 'nod-1'"),
+        (whole[:-1], 'secret', (), 'is truncated'),
+        (whole[:-60] + bytes([whole[-60] ^ 1]) + whole[-59:], 'secret', (), 'is damaged'),
+    ):
+        file.write_bytes(content)
+        with pytest.raises(ClusterError, match=why):
+            await restore(file, passphrase, layout.data, Wishes(leave=frozenset(leave)), env)
+        assert files(layout.data) == before
+
+
+def test_a_damaged_or_missing_layout_is_replaced_but_only_by_force(layout, env, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv('KUBELING_BACKUP_PASSPHRASE', 'secret')
+    command = ['restore', str(write(tmp_path / 'backup', layout, env)), f'--data-dir={layout.data}']
+    for spoil in (lambda file: file.write_text('{'), Path.unlink):
+        spoil(layout.data / 'cluster.json')
+        with pytest.raises(SystemExit):
+            main(command)
+        assert 'add --force' in capsys.readouterr().err
+        assert main([*command, '--force']) == 0
+        assert Layout.load(layout.data, env) == layout
+    assert main([*command, '--force', '--name=']) == 1
+
+
+async def test_a_restore_keeps_the_earlier_layout_and_roster(env, tmp_path, monkeypatch, quick_keys):
+    monkeypatch.setattr(settings, 'check_addresses', lambda layout: None)
+    old = founding.new_cluster(tmp_path, Options(name='km1', address='10.99.0.1', storage='kstore://a:1'), env)
+    before = {name: (old.data / name).read_text() for name in ('cluster.json', 'roster.json')}
+    save(old, tmp_path / 'backup', 'secret', env, volumes=False)
+    await restore(tmp_path / 'backup', 'secret', old.data, Wishes(), env)
+    assert {file.name: file.read_text() for file in old.data.glob('pki.*/*.json')} == before
+
+
+async def test_a_backup_of_the_previous_release_is_restored(tmp_path):
+    """Release 0.2.0 wrote this backup, with a passphrase from a file that began with a byte order mark."""
+    done = await restore(TESTS / 'golden' / 'format-1.backup', 'secret', tmp_path, Wishes(), Env.real())
+    engine = Engine(LmdbBackend(done.layout.store_data(1) / 'state'))
+    assert b'saved' in StoreFsm(engine).store.current(b'key')
+    engine.close()
+
+
+async def test_an_abandoned_backup_begins_again_and_restores_all_members(tmp_path, base, monkeypatch, quick_keys):
+    env, file, snapshot, attempts = Env.real(), tmp_path / 'backup', StoreClient.snapshot, []
+
+    async def abandoned_once(client):
+        attempts.append(client)
+        async for chunk in snapshot(client):
+            yield chunk
+        if len(attempts) == 1:
+            raise BadRequest('no backup is under way on this connection: begin again')
+
+    monkeypatch.setattr(StoreClient, 'snapshot', abandoned_once)
+    old = places.choose(Layout(tmp_path / 'old', nodes=0, port_base=base), env, movable=False)
+    Plan(old, env).prepare()
+    old.save(env)
+    async with founding.running_store(old, Plan(old, env), env) as store:
+        await store.put(b'key', b'saved')
+        await store.put(b'/registry/nodes/node-1', orjson.dumps({'metadata': {'name': 'node-1'}}))
+        saved = await asyncio.to_thread(save, old, file, 'secret', env)
+        later = await store.put(b'key', b'lost')
+    assert 'No volume is in the backup' in saved.missing[0] == contents(file, 'secret')[1][2].about['text']
+    new = (await restore(file, 'secret', tmp_path / 'new', Wishes(), env)).layout
+    async with founding.running_store(new, Plan(new, env), env) as store:
+        found = await store.get(b'key')
+        assert (found.kv.value, len((await store.status())['voters'])) == (b'saved', 3)
+        assert found.revision > later.revision
+
+
+def test_only_restored_volumes_and_their_pods_are_relocated():
+    def volume(name, key, value):
+        terms = [{'matchExpressions': [{'key': key, 'operator': 'In', 'values': [value]}]}]
+        spec = {
+            'claimRef': {'namespace': 'a', 'name': name},
+            'nodeAffinity': {'required': {'nodeSelectorTerms': terms}},
+        }
+        return {'metadata': {'name': name}, 'spec': spec}
+
+    def pod(name, claim, phase='Running', **meta):
+        spec = {'nodeName': 'lost', 'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': claim}}]}
+        return {'metadata': {'name': name, 'namespace': 'a', **meta}, 'spec': spec, 'status': {'phase': phase}}
+
+    owned = {'ownerReferences': [{'controller': True}]}
+    objects = {
+        'persistentvolumes': [volume('one', HOSTNAME, 'lost'), volume('many', STORE, 's'), volume('left', STORE, 's')],
+        'pods': [
+            pod('bare', 'many'),
+            pod('owned', 'one', **owned),
+            pod('done', 'one', 'Succeeded'),
+            pod('stays', 'left'),
+        ],
+    }
+    changes = dict(
+        Relocation({'one', 'many'}, 'new', ['here'], ()).changes(
+            lambda plural: ((obj['metadata']['name'], obj) for obj in objects.get(plural, ()))
+        )
+    )
+    assert changes.keys() == {'one', 'many', 'bare', 'owned'}
+    assert changes['one']['spec'] == volume('one', HOSTNAME, 'here')['spec']
+    assert changes['many']['spec'] == volume('many', STORE, 'new')['spec']
+    assert (changes['bare']['spec']['nodeName'], changes['owned']) == ('here', None)
+
+
+async def test_a_restore_forgets_the_release_of_the_store_that_it_replaces(layout, env):
+    release.leave(layout, Wish('1.36'), env, new=True)
+    await restore(write(layout.data.parent / 'backup', layout, env), 'secret', layout.data, Wishes(), env)
+    assert not [*layout.release_file.parent.glob('release.*')]

@@ -1,0 +1,94 @@
+"""The owners of files on their way between root, one user id and a range."""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from knode.images.layers import unpacker
+from knode.images.layers.apply import OWNER
+from knode.runtime.shim import adoption
+from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from kubeling.cluster.archives.saved import trees
+from tests.support import subordinate
+from tests.support.containers.fixtures import ORDINARY
+from tests.support.registry.content import Entry, digest_of, directory, tar
+
+pytestmark = pytest.mark.needs('root', 'userns')
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Runs the copier or the unpacker as a user with this kind of ids."""
+
+    def run(program: str, ids: str, fds=(), **request):
+        prefix = {'root': (), 'single': ORDINARY, 'range': subordinate.prefix(tmp_path / 'tools')}[ids]
+        text = json.dumps({'ids': ids, 'import_path': sys.path, 'sync': [], **request}, default=str)
+        return json.loads(
+            subprocess.check_output([*prefix, sys.executable, '-I', '-S', program], input=text.encode(), pass_fds=fds)
+        )
+
+    return run
+
+
+def moved(run, tree: Path, kind: str, old: str, new: str) -> Path:
+    """Pack a tree with one kind of ids, and unpack it with another."""
+    job, copy = {'what': 'it', 'kind': kind, 'checksum': None, 'size': 0}, tree.with_name(f'{tree.name}-{new}')
+    with tree.with_suffix('.part').open('w+b') as stream:
+        fd = stream.fileno()
+        (part,) = run(trees.PROGRAM, old, [fd], fd=fd, operation='pack', jobs=[job | {'tree': tree}])['parts']
+        assert run(trees.PROGRAM, new, [fd], fd=fd, operation='unpack', jobs=[job | {'tree': copy, 'part': part}]) == {}
+    return copy
+
+
+def owners(tree: Path) -> dict[str, tuple[int, int, int]]:
+    found = {str(path.relative_to(tree)): path.stat() for path in tree.rglob('*')}
+    return {name: (s.st_uid, s.st_gid, stat.S_IMODE(s.st_mode)) for name, s in found.items()}
+
+
+def test_the_owners_of_a_volume_survive_a_range_and_one_id(run, tmp_path):
+    (tree := tmp_path / 'tree').mkdir()
+    for name, uid, gid, mode in (('db', 999, 998, 0o400), ('tool', 0, 5, 0o2755), ('far', 1_000_000, 0, 0o600)):
+        (tree / name).touch()
+        os.chown(tree / name, uid, gid)
+        (tree / name).chmod(mode)
+    ranged = moved(run, tree, 'volume', 'root', 'range')
+    assert owners(ranged)['db'] == (subordinate.FIRST + 998, subordinate.FIRST + 997, 0o400)
+    single = moved(run, ranged, 'volume', 'range', 'single')
+    (single / 'new').touch(0o600)
+    back = moved(run, single, 'volume', 'single', 'root')
+    assert owners(back) == owners(tree) | {'new': (0, 0, 0o600)}
+    adoption.adopt([{'target': str(back), 'read_only': False}], 70, UNOWNED_FOR_ROOT)
+    assert (owners(back)['new'][0], owners(back)['db'][0]) == (70, 999), 'the first user gets what has no owner'
+
+
+def test_a_container_of_root_cannot_give_its_files_away_or_ask_for_those_of_root(run, tmp_path):
+    (tree := tmp_path / 'tree').mkdir()
+    (tree / 'shell').touch()
+    os.chown(tree / 'shell', 1000, 1000)
+    os.setxattr(tree / 'shell', OWNER, b'0:0')
+    os.setxattr(tree, UNOWNED, b'')
+    copy = moved(run, tree, 'volume', 'root', 'root')
+    assert (owners(copy), {UNOWNED, UNOWNED_FOR_ROOT} & {*os.listxattr(copy)}) == (owners(tree), set())
+
+
+def test_the_owners_of_an_image_that_was_unpacked_with_one_id_reach_root(run, tmp_path):
+    layers = {
+        'lower': [directory('data', uid=999, gid=998), directory('given', uid=7)],
+        'upper': [Entry('data/seed', uid=999, mode=0o440), directory('given')],
+    }
+    for name, entries in layers.items():
+        (draft := tmp_path / name).mkdir()
+        (blob := tmp_path / f'{name}.tar').write_bytes(tar(entries))
+        assert 'checksum' in run(
+            unpacker.PROGRAM, 'single', operation='unpack', layers=tmp_path, draft=draft, blob=blob, bytes_max=1 << 20,
+            entries_max=10, diff_id=digest_of(tar(entries)), below=['lower'] * (name == 'upper'),
+        )  # fmt: skip
+    expected = {'data': (999, 998, 0o755), 'data/seed': (999, 0, 0o440), 'given': (0, 0, 0o755)}
+    assert owners(moved(run, tmp_path / 'upper/fs', 'layer', 'single', 'root')) == expected

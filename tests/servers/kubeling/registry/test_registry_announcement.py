@@ -1,0 +1,32 @@
+"""The ConfigMap in which tools look for the cluster's registry."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from kcore.contracts.registry import KEY, NAME, NAMESPACE
+from kcore.env import Env
+from kcore.meta.gvk import CONFIGMAPS
+from kubeling.cluster.lifecycle.registry import announce
+from kubeling.cluster.settings.layout import Layout
+
+
+@pytest.mark.kubeling
+async def test_the_announcement_follows_the_options_and_leaves_the_users_own_alone(cluster, tmp_path):
+    async def announced(**options):
+        await announce(replace(Layout(tmp_path), **options), cluster.client, Env.real(), said.append)
+        found = (await cluster.client.list(CONFIGMAPS, NAMESPACE)).items
+        return [one['data'][KEY] for one in found if one['metadata']['name'] == NAME]
+
+    said = []
+    (tmp_path / 'images' / 'registry').mkdir(parents=True)
+    assert await announced(registry=True) == ['host: "localhost:6455"\n']
+    assert await announced(registry=True, registry_port=5001) == ['host: "localhost:5001"\n']
+    assert await announced() == await announced() == []
+    own = {'metadata': {'name': NAME, 'namespace': NAMESPACE}, 'data': {KEY: 'own'}, 'immutable': True}
+    await cluster.client.create(CONFIGMAPS, own)
+    assert (await announced(), said) == (['own'], [])
+    assert await announced(registry=True) == ['own']
+    assert 'was not updated' in said[0]

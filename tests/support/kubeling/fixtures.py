@@ -1,0 +1,16 @@
+"""Fixtures for all tests of `kubeling`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.ports import port_base
+
+
+@pytest.fixture
+def base() -> Iterator[int]:
+    """A port base whose ports and addresses no other test has."""
+    with port_base() as reserved:
+        yield reserved

@@ -1,0 +1,38 @@
+"""Calls `kctl kind` in the test's process."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcore.env import Env
+from kctl.main import main
+from kubeling.cluster.compat.kind import clusters
+from kubeling.cluster.pki import credentials
+from kubeling.cluster.settings.layout import Layout
+
+ENV = Env.real()
+HEAD = 'kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n'
+
+
+@pytest.fixture
+def kind(tmp_path, monkeypatch, capsys):
+    """Runs a command beside the stopped cluster `one`, and returns its output."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv('HOME', str(tmp_path))
+    for name in ('KUBECONFIG', 'XDG_DATA_HOME', 'XDG_CONFIG_HOME', 'KIND_CLUSTER_NAME'):
+        monkeypatch.delenv(name, raising=False)
+    layout = Layout(clusters.data_of('one'), node_names=('one-control-plane', 'one-worker'))
+    layout.data.mkdir(parents=True)
+    layout.save(ENV)
+    layout.kubeconfig.write_bytes(credentials.kubeconfig(['https://127.0.0.1:2'], b'ca', b'crt', b'key', 'admin'))
+
+    def run(line: str, code: int = 0):
+        try:
+            actual = main(['kind', *line.split()])
+        except SystemExit as e:
+            actual = e.code
+        output = capsys.readouterr()
+        assert actual == code, output
+        return output
+
+    return run

@@ -1,0 +1,5 @@
+"""The fixtures of the tests in this folder."""
+
+from tests.support.kubeling.fixtures import base
+
+__all__ = ['base']

@@ -1,0 +1,315 @@
+"""Shapes, ports and addresses of local clusters."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import socket
+from dataclasses import asdict
+from ipaddress import IPv4Network
+from pathlib import Path
+
+import pytest
+
+from kcontrol.config import ControlConfig
+from kcore.env import Env
+from kctl.verbs.agent import image_flags
+from knode.network.proxy.gate import may_reach
+from kubeling.cluster.directory import claims
+from kubeling.cluster.lifecycle.cluster import check_ports, shape
+from kubeling.cluster.lifecycle.places import choose
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings.components import Component
+from kubeling.cluster.settings.images import node_flags
+from kubeling.cluster.settings.layout import ADDRESSES, PORTS, ClusterError, Layout
+from tests.support.ports import free_port
+
+ENV = Env.real()
+
+
+def start(data: Path, **flags: int | str | None) -> Layout:
+    wanted = {'stores': None, 'nodes': None, 'port_base': None, **flags}
+    return shape(data, ENV, **wanted)  # type: ignore[arg-type]
+
+
+def test_the_first_api_server_listens_on_6443(tmp_path: Path) -> None:
+    assert start(tmp_path).api_urls() == ['https://127.0.0.1:6443']
+
+
+def test_no_two_components_share_an_address(tmp_path: Path) -> None:
+    layout = start(tmp_path, stores=9, nodes=20)
+    components = Plan(layout, ENV).components()
+    addresses = [layout.address(c.role, c.number) for c in components] + [layout.store_http(n) for n in range(1, 10)]
+    assert len(addresses) == len(set(addresses))
+
+
+def test_every_component_listens_where_the_address_table_says(tmp_path: Path) -> None:
+    layout = start(tmp_path, stores=9, nodes=20)
+    for component in Plan(layout, ENV).components():
+        addresses = [layout.address(component.role, component.number)]
+        addresses += [layout.store_http(component.number)] if component.role == 'store' else []
+        for address in addresses:
+            assert layout.owner(*address).startswith(component.role)
+
+
+def test_the_address_ranges_and_ports_of_different_owners_do_not_overlap() -> None:
+    blocks = [IPv4Network(f'127.{first}.0.0/11') for first in ADDRESSES.values()]
+    assert not any(one.overlaps(other) for one, other in itertools.combinations(blocks, 2))
+    ports = [port for owned in PORTS.values() for port in owned]
+    assert len(ports) == len(set(ports))
+
+
+def test_loopback_addresses_reserved_for_the_user_belong_to_no_cluster(tmp_path: Path) -> None:
+    layout = Layout(tmp_path)
+    for address in (('127.0.0.1', 5432), ('127.0.0.1', layout.port_base), ('127.1.2.3', 80), ('192.0.2.1', 80)):
+        assert not layout.owner(*address)
+    assert not any(may_reach(address) for address in ('127.0.0.1', '127.63.255.254'))
+    assert all(may_reach(f'127.{first}.0.1') for first in ADDRESSES.values())
+
+
+def test_clusters_a_hundred_ports_apart_share_no_pod_service_or_node_address(tmp_path: Path) -> None:
+    one, two = Layout(tmp_path, port_base=6400), Layout(tmp_path, port_base=6500)
+    assert one.cluster_cidr != two.cluster_cidr
+    assert one.service_cidr != two.service_cidr
+    assert one.node_address(1) != two.node_address(1)
+
+
+def test_a_data_directory_remembers_its_layout(tmp_path: Path) -> None:
+    first = start(tmp_path, stores=1, nodes=3, port_base=7000)
+    first.save(ENV)
+    assert start(tmp_path) == first
+
+
+def test_the_number_of_nodes_may_change(tmp_path: Path) -> None:
+    start(tmp_path).save(ENV)
+    assert start(tmp_path, nodes=5).nodes == 5
+
+
+def test_api_processes_share_one_port_until_their_number_is_changed(tmp_path: Path) -> None:
+    start(tmp_path, api_processes=16).save(ENV)
+    kept = start(tmp_path)
+    assert (kept.apis, kept.api_urls()) == (16, ['https://127.0.0.1:6443'])
+    assert start(tmp_path, api_processes=1) == Layout(tmp_path)
+    ports = [url.rpartition(':')[2] for url in start(tmp_path, machines=3).api_urls()]
+    assert ports == ['6446', '6444', '6445', '6443']
+
+
+def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', 'audit')
+    first, second = (c.command for c in Plan(start(tmp_path, api_processes=2), ENV).components() if c.role == 'api')
+    assert '--audit-log-path' not in first
+    assert '--audit-log-path audit-2' in second
+
+
+def test_api_processes_keep_standard_output_as_their_audit_log(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', '-')
+    _, second = (c.command for c in Plan(start(tmp_path, api_processes=2), ENV).components() if c.role == 'api')
+    assert '--audit-log-path' not in second
+
+
+def test_omitted_controllers_and_scheduler_stay_omitted_until_the_option_changes(tmp_path: Path) -> None:
+    def runs(**flags: str) -> tuple[bool, bool]:
+        layout = start(tmp_path, **flags)
+        manager = next(c for c in Plan(layout, ENV).components() if c.role == 'manager')
+        Plan(layout, ENV).prepare()
+        layout.save(ENV)
+        config = ControlConfig.load(manager.flags, prog='manager')
+        return config.wants('deployment'), config.scheduler
+
+    assert runs(without='scheduler, controllers') == runs() == (False, False)
+    assert runs(without='scheduler') == (True, False)
+    assert runs(without='') == (True, True)
+    with pytest.raises(ClusterError, match='--without must be'):
+        runs(without='nodes')
+
+
+def test_the_sources_of_images_are_kept_and_may_change(tmp_path: Path) -> None:
+    start(tmp_path, image_sources='registry, catalogue').save(ENV)
+    assert start(tmp_path).image_sources == ('registry', 'catalogue')
+    assert start(tmp_path, image_sources='catalogue').image_sources == ('catalogue',)
+    with pytest.raises(ClusterError, match='--image-sources'):
+        start(tmp_path, image_sources='registry,registry')
+
+
+def test_a_directory_written_by_7cb9d41_keeps_its_meaning_of_image_names(tmp_path: Path) -> None:
+    shape = '{"stores": 3, "nodes": 2, "apis": 1, "managers": 2, "port_base": 6440, "members": []}'
+    (tmp_path / 'cluster.json').write_text(shape)
+    assert start(tmp_path).image_sources == ('catalogue', 'registry')
+    assert start(tmp_path / 'new').image_sources == ('registry', 'catalogue')
+
+
+def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: Path) -> None:
+    mirrors = ('http://a.test', 'r.test=https://b.test/r', 'https://c.test')
+    start(tmp_path, registry_mirrors=mirrors, insecure_registries=('d.test:5000',)).save(ENV)
+    kept = start(tmp_path)
+    assert node_flags((), kept.registry_mirrors, kept.insecure_registries) == {
+        'registry-mirrors': 'docker.io=http://a.test https://c.test,r.test=https://b.test/r',
+        'insecure-registries': 'd.test:5000',
+    }
+    assert start(tmp_path, registry_mirrors=()).registry_mirrors == ()
+
+
+def test_a_joined_node_keeps_the_image_sources_of_its_first_start(tmp_path: Path) -> None:
+    unset = dict.fromkeys(('image_sources', 'registry_mirrors', 'insecure_registries'))
+    for _ in range(2):
+        assert image_flags(tmp_path, ENV, **unset) == ['--image-sources=registry,catalogue']
+        (tmp_path / 'pods').mkdir(exist_ok=True)
+    (tmp_path / 'image-sources').unlink()
+    assert image_flags(tmp_path, ENV, **unset) == ['--image-sources=catalogue,registry']
+
+
+@pytest.mark.parametrize(('flag', 'value'), [('stores', 5), ('port_base', 9000)])
+def test_settings_that_the_stored_data_depend_on_cannot_change(tmp_path: Path, flag: str, value: int) -> None:
+    start(tmp_path).save(ENV)
+    with pytest.raises(ClusterError, match='--data-dir'):
+        start(tmp_path, **{flag: value})
+
+
+@pytest.mark.parametrize(
+    ('flag', 'value'),
+    [
+        ('stores', 0),
+        ('stores', 10),
+        ('nodes', -1),
+        ('simulated_nodes', 20_001),
+        ('api_processes', 0),
+        ('port_base', 80),
+    ],
+)
+def test_an_invalid_number_is_refused_with_the_name_of_its_flag(tmp_path: Path, flag: str, value: int) -> None:
+    with pytest.raises(ClusterError, match='--' + flag.replace('_', '-')):
+        start(tmp_path, **{flag: value})
+
+
+@pytest.mark.parametrize('text', ['{"stores":', '', '[]', '{"stores": "3"}', '{"members": 3}'])
+def test_a_damaged_cluster_file_is_named(tmp_path: Path, text: str) -> None:
+    (tmp_path / 'cluster.json').write_text(text)
+    with pytest.raises(ClusterError, match=r'cluster\.json is damaged'):
+        start(tmp_path)
+
+
+def test_a_socket_name_that_only_looks_like_an_address_claim_is_ignored() -> None:
+    with socket.socket(socket.AF_UNIX) as stray:
+        stray.bind(f'\0{claims.PREFIX}mine')
+        assert 'mine' not in [claim.data for claim in claims.claims(ENV)]
+
+
+def test_a_data_directory_with_a_long_name_claims_its_addresses_too(tmp_path: Path, base: int) -> None:
+    deep = tmp_path / ('x y' * 60) / 'end'
+    refused = pytest.raises(ClusterError, match=rf'x y/end \(--port-base {base}')
+    with claims.held(Layout(deep, port_base=base), ENV), refused:
+        claims.check(Layout(tmp_path, port_base=base + 3200), ENV)
+
+
+def test_a_new_cluster_takes_the_next_ports_that_are_free(tmp_path: Path, base: int) -> None:
+    with claims.held(Layout(tmp_path / 'one', port_base=base), ENV):
+        second = Layout(tmp_path / 'two', port_base=base)
+        chosen = choose(second, ENV, movable=True)
+        assert chosen.port_base > base
+        assert chosen.block != second.block
+        assert choose(second, ENV, movable=False) == second
+
+
+def test_agents_take_other_ports_if_the_usual_ones_are_bound_on_all_addresses(tmp_path: Path, base: int) -> None:
+    layout = Layout(tmp_path, port_base=base)
+    with socket.socket() as kubelet:
+        kubelet.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        kubelet.bind((layout.spare_address, 10248))  # stands for 0.0.0.0, which would be in other clusters' way
+        kubelet.listen()
+        chosen = choose(layout, ENV, movable=False)
+    assert chosen.address('node', 1) == (layout.node_address(1), layout.port_base + 80)
+    flags = dict(
+        zip(*[iter(next(c for c in Plan(chosen, ENV).components() if c.role == 'node').flags)] * 2, strict=True)
+    )
+    assert [flags[f].rpartition(':')[2] for f in ('--listen', '--healthz-listen', '--dns-listen')] == [
+        str(layout.port_base + n) for n in (80, 81, 82)
+    ]
+    assert choose(chosen, ENV, movable=False).agent_ports == 0
+
+
+def test_a_taken_port_is_reported_with_a_remedy(tmp_path: Path) -> None:
+    with socket.socket() as taken:
+        taken.bind(('127.0.0.1', 0))
+        taken.listen()
+        layout = Layout(tmp_path, port_base=taken.getsockname()[1] - 3)
+        with pytest.raises(
+            ClusterError, match=f'api-1 needs 127.0.0.1:{layout.port_base + 3}, which is taken.*port-base'
+        ):
+            check_ports(layout, [Component('api-1', 'api', 1, ())])
+
+
+@pytest.mark.parametrize('sign', ['mover-id', 'roster.json', 'pki.20260101', 'store-1.77'])
+def test_an_outdated_store_is_not_started_when_the_cluster_file_is_lost(tmp_path: Path, sign: str) -> None:
+    (tmp_path / 'store-1').mkdir()
+    assert start(tmp_path).stores == 3
+    (tmp_path / sign).touch()
+    with pytest.raises(ClusterError, match=f'has {sign}, but no cluster'):
+        start(tmp_path)
+
+
+def test_every_flipped_bit_of_the_cluster_file_is_detected(tmp_path: Path) -> None:
+    Layout(tmp_path).save(ENV)
+    whole = (tmp_path / 'cluster.json').read_bytes()
+    for at, byte in enumerate(whole):
+        with pytest.raises(ValueError, match='checksum'):
+            Layout.parse(tmp_path, whole[:at] + bytes([byte ^ 1]) + whole[at + 1 :])
+
+
+def test_unknown_keys_are_reported_as_those_of_a_newer_release(tmp_path: Path) -> None:
+    (tmp_path / 'cluster.json').write_text('{"stores": 3, "zones": 2}')
+    with pytest.raises(ClusterError, match=r'newer release \(unknown keys: zones\)'):
+        start(tmp_path)
+
+
+def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
+    """A new key needs an entry here, and one in the table of formats in docs/upgrade.md."""
+    written: dict[str, object] = {}
+    for added in (
+        {'stores': 1, 'nodes': 1, 'apis': 1, 'managers': 1, 'port_base': 7440, 'members': (9,)},
+        {'name': 'shop'},
+        {'image_sources': ('catalogue',)},
+        {'agent_ports': 7520},
+        {'registry_mirrors': ('a=b',), 'insecure_registries': ('b',)},
+        {'storage': '', 'machine': 'm', 'uid': 'u', 'ip': '10.0.0.1', 'tls_sans': (), 'network': '', 'labels': ''},
+        {'shared_api_port': True},
+        {'simulated_nodes': 5000},
+        {'machine_programs': 'refuse', 'taints': ('a:NoSchedule',), 'disable_agent': True, 'backup_keep': 3}
+        | {f'backup_{name}': name for name in ('schedule', 'dir', 'passphrase_file', 'copy_dir', 'command')},
+        {'without': ('scheduler',)},
+        {'pod_network': 'private', 'pod_range': '10.1.0.0/16', 'service_range': '10.2.0.0/16'}
+        | {'published': ('8080:80',), 'mounts': ('/a:/b',), 'component_pods': True},
+        {'devices': ('gpu=2',)},
+        {'registry': True, 'registry_port': 5001, 'node_names': ('kind-control-plane',)},
+        {'single_process': True},
+    ):
+        written |= added
+        read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
+        assert read.items() >= written.items()
+    assert read == written | {'data': tmp_path}
+
+
+def test_a_single_process_has_one_manager_and_one_api_server_until_the_option_changes(tmp_path: Path) -> None:
+    start(tmp_path, single_process=True).save(ENV)
+    assert (start(tmp_path).single_process, start(tmp_path).managers) == (True, 1)
+    with pytest.raises(ClusterError, match='2 API processes do not fit into one'):
+        start(tmp_path, api_processes=2)
+    assert start(tmp_path, single_process=False, api_processes=2).managers == 2
+    assert not start(tmp_path, machines=3).single_process
+
+
+def test_a_registry_and_its_port_are_kept_until_the_options_change(tmp_path: Path) -> None:
+    def flags(**options: int) -> list[str]:
+        Plan(layout := start(tmp_path, nodes=1, **options), ENV).prepare()
+        layout.save(ENV)
+        wanted = ('--port', '--registry-port')
+        return [c.flags[i + 1] for c in Plan(layout, ENV).components() for i, f in enumerate(c.flags) if f in wanted]
+
+    assert start(tmp_path, registry=True).registry_host == 'localhost:6455'
+    assert flags() == []
+    port = free_port()
+    assert flags(registry_port=port) == flags() == [str(port)] * 2
+    assert flags(registry=False) == []
+    with pytest.raises(ClusterError, match='6443 is reserved'):
+        flags(registry_port=6443)
+    with socket.create_server(('127.0.0.1', port)), pytest.raises(ClusterError, match='port with --registry-port'):
+        flags(registry=True)

@@ -1,0 +1,53 @@
+"""What the supervisor prepares before it forks, and in which order it starts the components."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+
+import pytest
+
+from kcore.env import Env
+from kubeling.cluster.settings.components import ENTRIES, START_STAGES, Component, everyone
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.supervisor import core as supervisor
+from kubeling.cluster.supervisor.warm import Warm
+
+
+def test_every_role_belongs_to_exactly_one_start_stage():
+    assert sorted(role for stage in START_STAGES for role in stage) == sorted(ENTRIES)
+
+
+def test_bad_settings_are_reported_by_the_component_and_not_by_the_supervisor(capsys):
+    warm, component = Warm(), Component('store-1', 'store', 1, ('--id', 'one'))
+    warm.load([component])
+    assert capsys.readouterr().err == ''
+    with pytest.raises(SystemExit):
+        warm.entry(component)
+    assert 'store-1: --id:' in capsys.readouterr().err
+
+
+@dataclass
+class Scripted(supervisor.Supervisor):
+    """A supervisor that forks nothing. In each wait, the next component of `serving` becomes ready."""
+
+    serving: list[str] = field(default_factory=list)
+    events: list[str] = field(default_factory=list)
+
+    def _start(self, child):
+        child.readiness = 0
+        self.events.append(child.component.name)
+
+    def _wait(self, timeout):
+        if self.serving:
+            self._children[name := self.serving.pop(0)].readiness = -1
+            self.events.append(f'{name} ready')
+
+
+@pytest.mark.parametrize(('serving', 'wait_s'), [(['api-1', 'node-1'], 600), ([], 0.01)])
+def test_managers_wait_for_the_api_server_and_the_nodes_but_not_for_ever(tmp_path, monkeypatch, serving, wait_s):
+    monkeypatch.setattr(supervisor, 'MANAGERS_WAIT_S', wait_s)
+    layout = Layout(tmp_path, stores=1, nodes=1, managers=1)
+    scripted = Scripted(layout, everyone(layout), Env.real(), print, SimpleNamespace(look=str), serving=list(serving))
+    scripted._start_all()
+    assert scripted.events == ['store-1', 'api-1', 'node-1', *(f'{name} ready' for name in serving), 'manager-1']

@@ -1,0 +1,65 @@
+"""Which programs envtest gets, and how its `kube-apiserver` starts and ends."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kapi import app
+from kcore.env import Env
+from kubeling.cluster.compat.envtest import apiserver, assets
+from kubeling.cluster.compat.envtest.controllers import Controllers
+from kubeling.cluster.compat.envtest.flags import Flags, run
+
+REQUIRED = ['--secure-port=1', '--etcd-servers=http://127.0.0.1:2', '--client-ca-file=ca']
+
+
+def kubectl_written_to(folder: Path) -> str:
+    return Path(assets.write(folder, '1.35', '', Env.real())['TEST_ASSET_KUBECTL']).read_text()
+
+
+def test_the_kubectl_of_the_user_is_preferred(tmp_path, monkeypatch):
+    (tmp_path / 'kubectl').touch(0o755)
+    monkeypatch.setenv('PATH', str(tmp_path))
+    assert f'exec {tmp_path}/kubectl "$@"' in kubectl_written_to(tmp_path / 'assets')
+
+
+def test_kctl_stands_in_for_kubectl_even_if_its_script_is_on_the_path(tmp_path, monkeypatch):
+    monkeypatch.setenv('PATH', str(tmp_path))
+    script = kubectl_written_to(tmp_path)
+    assert ' -m kctl "$@"' in script
+    assert kubectl_written_to(tmp_path) == script
+
+
+@pytest.mark.parametrize(
+    ('modes', 'is_ignored'), [('RBAC', False), ('Node,RBAC', False), ('Node', True), ('RBAC,AlwaysAllow', True)]
+)
+def test_modes_of_authorization_are_ignored_unless_rbac_decides(modes, is_ignored):
+    warnings: list[str] = []
+    apiserver.settings(Flags([*REQUIRED, f'--authorization-mode={modes}']), Path(), warnings.append)
+    assert warnings == ([f'--authorization-mode={modes} is ignored: RBAC is always on'] if is_ignored else [])
+
+
+def test_an_audit_policy_is_applied_if_there_is_a_log():
+    flags = Flags([*REQUIRED, '--audit-log-path=-', '--audit-policy-file=policy'])
+    assert apiserver.settings(flags, Path(), pytest.fail).audit_policy_file == Path('policy')
+
+
+def test_the_server_refuses_an_unknown_switch(capsys):
+    assert run('kube-apiserver', apiserver.main, ['--with=nodes']) == 2
+    assert "--with takes gc, controllers, pods, not 'nodes'" in capsys.readouterr().err
+
+
+async def test_the_failure_of_the_server_is_not_lost_beside_controllers(tmp_path, monkeypatch):
+    async def fail(*_):
+        raise OSError('the port is taken')
+
+    monkeypatch.setattr(app, 'run', fail)
+    monkeypatch.chdir(tmp_path)
+    Path('ca').touch()
+    Path('apiserver.crt').touch()
+    config = apiserver.settings(Flags(REQUIRED), tmp_path, pytest.fail)
+    controllers = Controllers('gc', config, tmp_path / 'own', Env.real())
+    with pytest.raises(OSError, match='the port is taken'):
+        await controllers.run_with_server(controllers.api, Env.real(), pytest.fail)
