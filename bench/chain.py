@@ -104,10 +104,12 @@ async def serving(directory: Path) -> AsyncIterator[tuple[ApiServer, bytes]]:
     await server.bootstrap()
     group = 'rbac.authorization.k8s.io'
     binding = {
-        'apiVersion': f'{group}/v1', 'kind': 'ClusterRoleBinding', 'metadata': {'name': 'devs', 'uid': 'u'},
+        'apiVersion': f'{group}/v1',
+        'kind': 'ClusterRoleBinding',
+        'metadata': {'name': 'devs', 'uid': 'u'},
         'roleRef': {'kind': 'ClusterRole', 'name': 'edit', 'apiGroup': group},
         'subjects': [{'kind': 'Group', 'name': 'devs', 'apiGroup': group}],
-    }  # fmt: skip
+    }
     await server.cache.create(f'/registry/{group}/clusterrolebindings/devs', orjson.dumps(binding))
     await server.cache.fresh()
     try:
@@ -130,8 +132,15 @@ class Tls:
 def incoming(der: bytes, method: str, path: str, body: bytes, media: str) -> web.BaseRequest:
     tls = Tls(der)
     transport = SimpleNamespace(get_extra_info=lambda name, default=None: tls if name == 'ssl_object' else default)
-    headers = CIMultiDict({'Accept': 'application/json', 'User-Agent': 'bench/1', 'Content-Type': media,
-                           'Content-Length': str(len(body)), 'Host': 'x'})  # fmt: skip
+    headers = CIMultiDict(
+        {
+            'Accept': 'application/json',
+            'User-Agent': 'bench/1',
+            'Content-Type': media,
+            'Content-Length': str(len(body)),
+            'Host': 'x',
+        }
+    )
     return make_mocked_request(method, path, headers, transport=cast(Any, transport), payload=cast(Any, Body(body)))
 
 

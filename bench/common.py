@@ -166,12 +166,26 @@ def etcd(binary: str) -> Iterator[Target]:
                 ours, theirs = f'http://127.0.0.1:{client}', f'http://127.0.0.1:{peer}'
                 start(
                     [
-                        binary, '--name', f'm{i}', '--data-dir', f'{directory}/{i}', '--log-level', 'error',
-                        '--listen-client-urls', ours, '--advertise-client-urls', ours, '--listen-peer-urls', theirs,
-                        '--initial-advertise-peer-urls', theirs, '--initial-cluster', cluster,
+                        binary,
+                        '--name',
+                        f'm{i}',
+                        '--data-dir',
+                        f'{directory}/{i}',
+                        '--log-level',
+                        'error',
+                        '--listen-client-urls',
+                        ours,
+                        '--advertise-client-urls',
+                        ours,
+                        '--listen-peer-urls',
+                        theirs,
+                        '--initial-advertise-peer-urls',
+                        theirs,
+                        '--initial-cluster',
+                        cluster,
                     ],
                     Path(directory) / f'{i}.log',
-                )  # fmt: skip
+                )
             endpoints = [('127.0.0.1', p) for p in clients]
             asyncio.run(_wait_for_etcd(endpoints))
             yield Target('etcd', endpoints, [p.pid for p in start.children], Path(directory))
@@ -293,10 +307,14 @@ def latencies(seconds: float, times: list[float], rate: str = 'ops_per_s') -> Fi
     """Rate and percentiles of latencies given in seconds, and `count` for `compare`."""
     times.sort()
     figures = Figures()
-    figures.add(**{
-        rate: len(times) / seconds, 'p50_ms': percentile(times, 0.5) * 1000, 'p99_ms': percentile(times, 0.99) * 1000,
-        'count': len(times),
-    })  # fmt: skip
+    figures.add(
+        **{
+            rate: len(times) / seconds,
+            'p50_ms': percentile(times, 0.5) * 1000,
+            'p99_ms': percentile(times, 0.99) * 1000,
+            'count': len(times),
+        }
+    )
     return figures
 
 

@@ -80,13 +80,28 @@ TABLES = {
     ),
     'api': _table(
         ['api --vs etcd --seconds 1', 'definitions'],
-        View('ops_per_s|events_per_s per_core_per_s p99_ms store_cpu_us', {
-            '*/get*/100': '', '*/create/100': '', '*/patch/100': '', '*-writers': '',
-        }),
-        View('first_ms ready_ms per_object_kb handshakes_per_s served_ms', {
-            'kstore/list-pods': 'list', 'kstore/list-pods-by-label': 'list by label', 'cold-start': 'start',
-            'kstore/cache-memory': 'cache', 'kstore/handshakes': 'TLS', 'small': 'CRD of 2 KB', 'large': 'of 580 KB',
-        }, flat=True),
+        View(
+            'ops_per_s|events_per_s per_core_per_s p99_ms store_cpu_us',
+            {
+                '*/get*/100': '',
+                '*/create/100': '',
+                '*/patch/100': '',
+                '*-writers': '',
+            },
+        ),
+        View(
+            'first_ms ready_ms per_object_kb handshakes_per_s served_ms',
+            {
+                'kstore/list-pods': 'list',
+                'kstore/list-pods-by-label': 'list by label',
+                'cold-start': 'start',
+                'kstore/cache-memory': 'cache',
+                'kstore/handshakes': 'TLS',
+                'small': 'CRD of 2 KB',
+                'large': 'of 580 KB',
+            },
+            flat=True,
+        ),
     ),
     'etcd-protocol': _table(
         [
@@ -97,10 +112,20 @@ TABLES = {
         ],
         View(f'{_RATE} p99_ms server_us median_ms'),
     ),
-    'cluster': _table(['cluster'], View('ms', {
-        'cluster: *': '', 'shared_cluster: each*': '', 'one of 50: API listens': 'a further cluster',
-        '1000 objects, fork: API listens': 'fork of 1000 objects', '1000 objects, restore': 'their restore',
-    }, flat=True)),
+    'cluster': _table(
+        ['cluster'],
+        View(
+            'ms',
+            {
+                'cluster: *': '',
+                'shared_cluster: each*': '',
+                'one of 50: API listens': 'a further cluster',
+                '1000 objects, fork: API listens': 'fork of 1000 objects',
+                '1000 objects, restore': 'their restore',
+            },
+            flat=True,
+        ),
+    ),
     'schedule': _table(
         [f'schedule --seconds 0.5 {_only(*_SCHEDULED, _SERVED)}'],
         View('pods_per_s', _SCHEDULED | {_SERVED: ''}, flat=True),
@@ -127,10 +152,16 @@ TABLES = {
     ),
     'images': _table(
         [f'images {_only("pull", "start", "pods")}'],
-        View('wall_s wall_p50_ms unpack_cpu_s added_cpu_ms added_cpu_s disk_kib_per_pod', {
-            'pull and unpack': 'pull', 'pull, podman': "podman's pull", 'start, image container': 'start',
-            '100 pods': '',
-        }, flat=True),
+        View(
+            'wall_s wall_p50_ms unpack_cpu_s added_cpu_ms added_cpu_s disk_kib_per_pod',
+            {
+                'pull and unpack': 'pull',
+                'pull, podman': "podman's pull",
+                'start, image container': 'start',
+                '100 pods': '',
+            },
+            flat=True,
+        ),
     ),
     'build': _table(['images --case build'], View('rebuild_s edit_to_ready_s', flat=True)),
     'traffic': _table(
@@ -139,7 +170,7 @@ TABLES = {
     ),
     'move': _table(['move'], View('to_etcd_s back_s', flat=True)),
     'saved': _table(['saved'], View('save_s file_mb up_s query_s cpu_s', flat=True)),
-}  # fmt: skip
+}
 """By name, the most important first."""
 
 SUMMARY = (

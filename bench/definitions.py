@@ -90,9 +90,11 @@ async def _measure(server: Server, numbers: Iterator[int], case: tuple[int, int,
         times = [await _register(writer, number, body) for number, body in bodies.items()]
         reading.cancel()
         figures.add(
-            size_kb=max(map(len, bodies.values())) / 1000, served_ms=statistics.median(times) * 1000,
-            cpu_ms=(server.cpu_s() - cpu) / measured * 1000, get_p99_ms=percentile(sorted(gets), 0.99) * 1000,
-        )  # fmt: skip
+            size_kb=max(map(len, bodies.values())) / 1000,
+            served_ms=statistics.median(times) * 1000,
+            cpu_ms=(server.cpu_s() - cpu) / measured * 1000,
+            get_p99_ms=percentile(sorted(gets), 0.99) * 1000,
+        )
 
 
 def run(settings: Settings) -> None:

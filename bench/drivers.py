@@ -135,9 +135,11 @@ class EtcdDriver:
 
     async def cas(self, key: bytes, mod: int, value: bytes) -> tuple[bool, int]:
         reply = await self._client.call(
-            'KV/Txn', compare=[{'target': pb.Compare.MOD, 'key': key, 'mod_revision': mod}],
-            success=[{'request_put': {'key': key, 'value': value}}], failure=[{'request_range': {'key': key}}],
-        )  # fmt: skip
+            'KV/Txn',
+            compare=[{'target': pb.Compare.MOD, 'key': key, 'mod_revision': mod}],
+            success=[{'request_put': {'key': key, 'value': value}}],
+            failure=[{'request_range': {'key': key}}],
+        )
         return reply.succeeded, _mod_revision(reply.responses[0].response_range)
 
     async def watch(self, key: bytes, on_events: OnEvents) -> None:

@@ -61,15 +61,18 @@ async def allow(admin: Server, listed: int) -> None:
     """The objects of the measurement, and the right for all users to read and write pods."""
     group = 'rbac.authorization.k8s.io'
     binding = {
-        'metadata': {'name': 'everybody'}, 'roleRef': {'kind': 'ClusterRole', 'name': 'edit', 'apiGroup': group},
+        'metadata': {'name': 'everybody'},
+        'roleRef': {'kind': 'ClusterRole', 'name': 'edit', 'apiGroup': group},
         'subjects': [{'kind': 'Group', 'name': 'system:authenticated', 'apiGroup': group}],
-    }  # fmt: skip
+    }
     lease = {'metadata': {'name': 'bench'}, 'spec': {'holderIdentity': 'bench', 'leaseDurationSeconds': 15}}
     async with connected(admin, 1) as (connection,):
         for path, body in (
             (f'/apis/{group}/v1/clusterrolebindings', orjson.dumps(binding)),
-            (LEASES, orjson.dumps(lease)), (PODS, pod('quiet')), (PODS, pod('flood')),
-        ):  # fmt: skip
+            (LEASES, orjson.dumps(lease)),
+            (PODS, pod('quiet')),
+            (PODS, pod('flood')),
+        ):
             status, answer = await connection.call(request('POST', path, body))
             assert status == 201, answer
         for number in range(listed):
@@ -198,8 +201,13 @@ class Case:
         for who, (alone, crowded) in self.times.items():
             for rank, p in (('p50', 0.5), ('p99', 0.99)):
                 first, second = percentile(sorted(alone), p), percentile(sorted(crowded), p)
-                self.figures.add(**{f'{who}_{rank}_ms': first * 1000, f'{who}_{rank}_flooded_ms': second * 1000,
-                                    f'{who}_{rank}_ratio': second / first})  # fmt: skip
+                self.figures.add(
+                    **{
+                        f'{who}_{rank}_ms': first * 1000,
+                        f'{who}_{rank}_flooded_ms': second * 1000,
+                        f'{who}_{rank}_ratio': second / first,
+                    }
+                )
         self.figures.add(quiet_samples=len(self.times['quiet'][1]))
         return self.figures
 

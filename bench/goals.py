@@ -88,9 +88,15 @@ ETCD_PROTOCOL = (
 """The targets of the store when etcd's client loads both sides."""
 
 SCHEDULER_FLOORS = {
-    'basic': 680, 'node affinity': 220, 'pod affinity': 35, 'anti-affinity': 60, 'spread': 480, 'preemption': 570,
-    'unschedulable': 590, 'mixed churn': 265,
-}  # fmt: skip
+    'basic': 680,
+    'node affinity': 220,
+    'pod affinity': 35,
+    'anti-affinity': 60,
+    'spread': 480,
+    'preemption': 570,
+    'unschedulable': 590,
+    'mixed churn': 265,
+}
 """Pods per second at 5,000 nodes: at least upstream's, which bench/README.md lists."""
 CLUSTER = (
     Goal('api', 'kstore/create/100', 'per_core_per_s', least=2_500),

@@ -44,10 +44,15 @@ WARM_UP_REQUESTS = 15
 HOST = 'app-50.example.com'
 HEADERS = (
     'User-Agent: Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0',
-    'Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8', 'Accept-Language: en-US,en;q=0.5',
-    'Accept-Encoding: gzip, deflate, br', f'Referer: https://{HOST}/', 'Cookie: session=0123456789abcdef; theme=dark',
-    'Sec-Fetch-Dest: document', 'Sec-Fetch-Mode: navigate', 'Sec-Fetch-Site: same-origin',
-)  # fmt: skip
+    'Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8',
+    'Accept-Language: en-US,en;q=0.5',
+    'Accept-Encoding: gzip, deflate, br',
+    f'Referer: https://{HOST}/',
+    'Cookie: session=0123456789abcdef; theme=dark',
+    'Sec-Fetch-Dest: document',
+    'Sec-Fetch-Mode: navigate',
+    'Sec-Fetch-Site: same-origin',
+)
 BACKEND_CONFIG = f'server {{ listen {BACKEND}:{PORTS["http"]} backlog=4096; return 200 {"x" * 512}; }}'
 PROXY_CONFIG = f"""
 upstream app {{ server {BACKEND}:{PORTS['http']}; keepalive 1100; keepalive_requests 100000000; }}

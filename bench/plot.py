@@ -61,9 +61,14 @@ def _bar(axes: Axes, y: int, r: Record) -> None:
     axes.hlines(y, min(ends), max(ends), color='black', linewidth=0.8)
     axes.vlines(goal.ratio**power, y - 0.5, y + 0.5, color=PEER, linewidth=1.5)
     axes.annotate(
-        f'{number(times, 2)}×', (max(*ends, 1), y), (3, 0), textcoords='offset points', va='center', fontsize='small',
+        f'{number(times, 2)}×',
+        (max(*ends, 1), y),
+        (3, 0),
+        textcoords='offset points',
+        va='center',
+        fontsize='small',
         bbox={'color': 'white', 'pad': 0.5},
-    )  # fmt: skip
+    )
 
 
 def _watches(picture: Figure, records: Sequence[Record]) -> str:

@@ -219,9 +219,11 @@ class Bench:
         used = sum(sum(a.cpu_times()[:2]) - b for a, b in zip(agents, before, strict=True))
         memory = max((a.memory_full_info() for a in agents), key=lambda m: m.uss)
         figures.add(
-            cpu_percent=100 * used / (now() - began), rss_mb=memory.rss / 2**20, pss_mb=memory.pss / 2**20,
+            cpu_percent=100 * used / (now() - began),
+            rss_mb=memory.rss / 2**20,
+            pss_mb=memory.pss / 2**20,
             uss_mb=memory.uss / 2**20,
-        )  # fmt: skip
+        )
 
     async def clear(self) -> None:
         async with asyncio.TaskGroup() as group:

@@ -92,10 +92,12 @@ async def _prepare(client: Client, image: str, definitions: int) -> None:
         await client.create(CRDS, orjson.loads(definition(number, LEVELS)))
     claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
     container = {
-        'name': 'db', 'image': image, 'env': [{'name': 'POSTGRES_PASSWORD', 'value': PASSWORD}],
+        'name': 'db',
+        'image': image,
+        'env': [{'name': 'POSTGRES_PASSWORD', 'value': PASSWORD}],
         'volumeMounts': [{'name': 'data', 'mountPath': '/var/lib/postgresql/data'}],
         'readinessProbe': {'tcpSocket': {'port': 5432}, 'periodSeconds': 1},
-    }  # fmt: skip
+    }
     volumes = [{'name': 'data', 'persistentVolumeClaim': {'claimName': 'db'}}]
     await client.create(PERSISTENTVOLUMECLAIMS, {'metadata': META, 'spec': claim})
     await client.create(SERVICES, {'metadata': META, 'spec': {'selector': META['labels'], 'ports': [{'port': 5432}]}})

@@ -14,9 +14,13 @@ Record = dict[str, Any]
 Row = dict[str, Record]
 """The records of one case, by column."""
 WORDS = {
-    'us': 'µs', 'kib': 'KiB', 'mib': 'MiB', 'percent': '%', 'pct': '%',
+    'us': 'µs',
+    'kib': 'KiB',
+    'mib': 'MiB',
+    'percent': '%',
+    'pct': '%',
     **{word: word.upper() for word in ('kb', 'mb', 'cpu', 'rss', 'pss', 'api')},
-}  # fmt: skip
+}
 WITHOUT_RATIO = ('generator_percent',)
 WITHOUT_PEER = ('offered_puts_per_s',)
 

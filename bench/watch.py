@@ -256,10 +256,16 @@ def _measure(case: Case, seconds: float, target: Target, place: Place) -> Figure
         ours, theirs = multiprocessing.Pipe()
         delivered = multiprocessing.RawValue('q')
         links.append((ours, delivered))
-        shares.append({
-            'role': watch, 'place': place, 'watchers': watchers, 'connections': connections,
-            'writer': theirs, 'delivered': delivered,
-        })  # fmt: skip
+        shares.append(
+            {
+                'role': watch,
+                'place': place,
+                'watchers': watchers,
+                'connections': connections,
+                'writer': theirs,
+                'delivered': delivered,
+            }
+        )
     shares.append({'role': write, 'case': case, 'seconds': seconds, 'place': place, 'watchers': links})
     figures = Figures()
     figures.add(**load(role, target, shares)[-1])

@@ -50,9 +50,12 @@ def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
     """
     proxies = config.requestheader_client_ca_file
     return Identity(
-        env, (config.tls_cert, config.tls_key), (config.client_ca, *((proxies,) if proxies is not None else ())),
-        client_certificates=ssl.CERT_OPTIONAL, protocols=('h2', 'http/1.1'),
-    ).server()  # fmt: skip
+        env,
+        (config.tls_cert, config.tls_key),
+        (config.client_ca, *((proxies,) if proxies is not None else ())),
+        client_certificates=ssl.CERT_OPTIONAL,
+        protocols=('h2', 'http/1.1'),
+    ).server()
 
 
 async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
@@ -152,8 +155,11 @@ async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
 async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice:
     config = server.config
     low_level = Listener(
-        server.handle, max_line_size=HEAD_BYTES_MAX, max_field_size=HEADER_BYTES_MAX, turns=server.fairness.turns,
-    )  # fmt: skip
+        server.handle,
+        max_line_size=HEAD_BYTES_MAX,
+        max_field_size=HEADER_BYTES_MAX,
+        turns=server.fairness.turns,
+    )
     runner = web.ServerRunner(low_level, access_log=None, shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
     host, port = split_address(config.listen)

@@ -109,10 +109,13 @@ class Backend:
             return Backend(url=f'{parts.scheme}://{parts.netloc}', path=path, ca_bundle=bundle, anonymous=True)
         service = config.get('service') or {}
         return Backend(
-            namespace=service.get('namespace') or '', service=service.get('name') or '',
-            port=service.get('port') or 443, path=f'{_cleaned(service.get("path") or "")}?{timeout}',
-            ca_bundle=bundle, anonymous=True,
-        )  # fmt: skip
+            namespace=service.get('namespace') or '',
+            service=service.get('name') or '',
+            port=service.get('port') or 443,
+            path=f'{_cleaned(service.get("path") or "")}?{timeout}',
+            ca_bundle=bundle,
+            anonymous=True,
+        )
 
 
 def _cleaned(path: str) -> str:

@@ -76,13 +76,18 @@ def request(
     pem = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
     usage = 'server auth' if signer == NODE_SERVING_SIGNER else 'client auth'
     spec: Obj = {
-        'request': base64.b64encode(pem).decode(), 'signerName': signer, 'usages': ['digital signature', usage],
-    }  # fmt: skip
+        'request': base64.b64encode(pem).decode(),
+        'signerName': signer,
+        'usages': ['digital signature', usage],
+    }
     if lasts_s is not None:
         spec['expirationSeconds'] = lasts_s
     return {
-        'apiVersion': REQUESTS.api_version, 'kind': REQUESTS.kind, 'metadata': {'generateName': 'csr-'}, 'spec': spec,
-    }  # fmt: skip
+        'apiVersion': REQUESTS.api_version,
+        'kind': REQUESTS.kind,
+        'metadata': {'generateName': 'csr-'},
+        'spec': spec,
+    }
 
 
 def issued(csr: Obj) -> bytes | None:

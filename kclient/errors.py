@@ -126,6 +126,11 @@ def from_status(status: Status, *, retry_after_s: float | None = None) -> ApiErr
 def failure(code: int, reason: str, message: str) -> Status:
     """A failure Status that the client builds itself."""
     return {
-        'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Failure',
-        'code': code, 'reason': reason, 'message': message,
-    }  # fmt: skip
+        'kind': 'Status',
+        'apiVersion': 'v1',
+        'metadata': {},
+        'status': 'Failure',
+        'code': code,
+        'reason': reason,
+        'message': message,
+    }

@@ -213,10 +213,14 @@ def reference(obj: Obj) -> Obj:
     """ObjectReference of an object that carries its apiVersion and kind."""
     meta = obj.get('metadata') or {}
     pairs = {
-        'kind': obj.get('kind'), 'namespace': meta.get('namespace'), 'name': meta.get('name'), 'uid': meta.get('uid'),
-        'apiVersion': obj.get('apiVersion'), 'resourceVersion': meta.get('resourceVersion'),
+        'kind': obj.get('kind'),
+        'namespace': meta.get('namespace'),
+        'name': meta.get('name'),
+        'uid': meta.get('uid'),
+        'apiVersion': obj.get('apiVersion'),
+        'resourceVersion': meta.get('resourceVersion'),
         'fieldPath': obj.get('fieldPath'),
-    }  # fmt: skip
+    }
     return {k: v for k, v in pairs.items() if v}
 
 
@@ -296,9 +300,16 @@ class EventRecorder:
         """Events lost to the limits."""
 
     def event(
-        self, obj: Obj, type_: EventType, reason: str, message: str,
-        *, field_path: str = '', action: str = '', related: Obj | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        obj: Obj,
+        type_: EventType,
+        reason: str,
+        message: str,
+        *,
+        field_path: str = '',
+        action: str = '',
+        related: Obj | None = None,
+    ) -> None:
         """Record an event. `obj` needs apiVersion, kind and metadata. Never blocks, never raises.
 
         action: for an Event in the form of events.k8s.io, which needs a recorder with a `host`.

@@ -51,8 +51,10 @@ def ask(files: KubeFiles, user: Entry, cluster: Entry) -> Credential:
         done = subprocess.run(  # noqa: S603 — the file's owner names the program
             [command, *map(str, plugin.get('args') or ())],
             env={**os.environ, **given, 'KUBERNETES_EXEC_INFO': about},
-            stdin=None if interactive else subprocess.DEVNULL, stdout=subprocess.PIPE, check=False,
-        )  # fmt: skip
+            stdin=None if interactive else subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            check=False,
+        )
     except OSError as e:
         hint = f'\n{plugin["installHint"]}' if plugin.get('installHint') else ''
         raise ConfigError(f'{user.file}: exec: {command}: {e.strerror}{hint}') from e

@@ -136,10 +136,14 @@ class Informer:
         call = machine.next_call()
         if isinstance(call, List):
             page = await self._client.list(
-                self.resource, self._namespace, label_selector=self._label_selector,
-                field_selector=self._field_selector, limit=call.limit, continue_=call.continue_,
+                self.resource,
+                self._namespace,
+                label_selector=self._label_selector,
+                field_selector=self._field_selector,
+                limit=call.limit,
+                continue_=call.continue_,
                 metadata_only=self._metadata_only,
-            )  # fmt: skip
+            )
             self.apply(machine.feed(page))
             return True
         try:
@@ -154,10 +158,14 @@ class Informer:
         """Follow a watch until it ends. Returns whether it delivered anything."""
         streams = isinstance(call, Stream)
         events = self._client.watch(
-            self.resource, self._namespace, resource_version='' if isinstance(call, Stream) else call.resource_version,
-            label_selector=self._label_selector, field_selector=self._field_selector,
-            initial_events=streams, metadata_only=self._metadata_only,
-        )  # fmt: skip
+            self.resource,
+            self._namespace,
+            resource_version='' if isinstance(call, Stream) else call.resource_version,
+            label_selector=self._label_selector,
+            field_selector=self._field_selector,
+            initial_events=streams,
+            metadata_only=self._metadata_only,
+        )
         progressed = False
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(INITIAL_EVENTS_S if streams else None) as patience, contextlib.aclosing(events):
@@ -273,9 +281,14 @@ class InformerSet:
         informer = self._informers.get(identity)
         if informer is None:
             informer = Informer(
-                self._client, r, namespace=namespace, label_selector=label_selector, field_selector=field_selector,
-                metadata_only=identity[-1], transform=self._transform,
-            )  # fmt: skip
+                self._client,
+                r,
+                namespace=namespace,
+                label_selector=label_selector,
+                field_selector=field_selector,
+                metadata_only=identity[-1],
+                transform=self._transform,
+            )
             self._informers[identity] = informer
             if self._group is not None:
                 self._run(self._group, informer)
@@ -312,6 +325,14 @@ class InformerSet:
 
 
 __all__ = [
-    'Handler', 'IndexFn', 'Informer', 'InformerSet', 'Objects', 'Store', 'by_namespace', 'by_owner_uid', 'key_of',
+    'Handler',
+    'IndexFn',
+    'Informer',
+    'InformerSet',
+    'Objects',
+    'Store',
+    'by_namespace',
+    'by_owner_uid',
+    'key_of',
     'strip_managed_fields',
-]  # fmt: skip
+]

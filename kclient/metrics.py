@@ -19,9 +19,12 @@ class RequestMetrics:
             'rest_client_request_retries', 'Requests sent again.', ['code', 'verb', 'host'], registry=registry
         )
         self._request_s = Histogram(
-            'rest_client_request_duration_seconds', 'Until the headers of an answer came.', ['verb', 'host'],
-            buckets=REQUEST_BUCKETS_S, registry=registry,
-        )  # fmt: skip
+            'rest_client_request_duration_seconds',
+            'Until the headers of an answer came.',
+            ['verb', 'host'],
+            buckets=REQUEST_BUCKETS_S,
+            registry=registry,
+        )
 
         self._kinds: dict[tuple[str, str, str], tuple[Counter, Histogram]] = {}
 

@@ -118,9 +118,13 @@ class HttpTransport:
         if (route := self._routes.get((lane, server))) is None:
             config = self.config
             route = self._routes[lane, server] = Route(
-                self._session(lane), self._env.clock, server,
-                tls=self._tls, server_name=config.server_name, proxy=proxy_for(server, config.proxy),
-            )  # fmt: skip
+                self._session(lane),
+                self._env.clock,
+                server,
+                tls=self._tls,
+                server_name=config.server_name,
+                proxy=proxy_for(server, config.proxy),
+            )
         return route
 
     def _session(self, lane: str) -> aiohttp.ClientSession:

@@ -32,58 +32,59 @@ def _doubling(first: float, count: int) -> tuple[float, ...]:
 COMPLETION = ('completion_mode', 'result')
 JOB_SYNCS = Figure('job_controller_job_syncs', 'Passes over a Job.', (*COMPLETION, 'action'))
 JOB_SYNC_S = Figure(
-    'job_controller_job_sync_duration_seconds', 'Length of a pass over a Job.', (*COMPLETION, 'action'),
+    'job_controller_job_sync_duration_seconds',
+    'Length of a pass over a Job.',
+    (*COMPLETION, 'action'),
     _doubling(0.004, 15),
-)  # fmt: skip
+)
 JOBS_FINISHED = Figure('job_controller_jobs_finished', 'Jobs that ended.', (*COMPLETION, 'reason'))
 JOB_PODS_FINISHED = Figure('job_controller_job_pods_finished', 'Pods of Jobs that ended and were counted.', COMPLETION)
 JOB_PODS_CREATED = Figure(
     'job_controller_job_pods_creation', 'Pods that Jobs asked for, and why now.', ('reason', 'status')
-)  # fmt: skip
+)
 TTL_DELETION_S = Figure(
-    'ttl_after_finished_controller_job_deletion_duration_seconds', 'From the end of its time to live to deletion.',
+    'ttl_after_finished_controller_job_deletion_duration_seconds',
+    'From the end of its time to live to deletion.',
     buckets=_doubling(0.1, 14),
-)  # fmt: skip
+)
 CRONJOB_SKEW_S = Figure(
-    'cronjob_controller_job_creation_skew_duration_seconds', 'From when a Job was due to its creation.',
+    'cronjob_controller_job_creation_skew_duration_seconds',
+    'From when a Job was due to its creation.',
     buckets=_doubling(1.0, 10),
-)  # fmt: skip
+)
 SLICE_CHANGES = Figure('endpoint_slice_controller_changes', 'Writes of EndpointSlices.', ('operation',))
 SLICES = Figure('endpoint_slice_controller_num_endpoint_slices', 'EndpointSlices there are.', gauge=True)
 SLICES_WANTED = Figure(
     'endpoint_slice_controller_desired_endpoint_slices', 'EndpointSlices there would be at the least.', gauge=True
-)  # fmt: skip
+)
 ENDPOINTS_WANTED = Figure('endpoint_slice_controller_endpoints_desired', 'Endpoints there should be.', gauge=True)
 ENDPOINTS_ADDED = Figure(
     'endpoint_slice_controller_endpoints_added_per_sync', 'Endpoints that a pass added.', buckets=_doubling(2, 15)
-)  # fmt: skip
+)
 ENDPOINTS_REMOVED = Figure(
     'endpoint_slice_controller_endpoints_removed_per_sync', 'Endpoints that a pass removed.', buckets=_doubling(2, 15)
-)  # fmt: skip
+)
 MIRROR_CHANGES = Figure(
     'endpoint_slice_mirroring_controller_changes', 'Writes of mirroring EndpointSlices.', ('operation',)
-)  # fmt: skip
+)
 SLICE_SYNCS = Figure('endpoint_slice_controller_syncs', 'Passes over a Service.', ('result',))
 EVICTED_PODS = Figure('taint_eviction_controller_pod_deletions', 'Pods deleted because of a taint.')
 EVICTION_LATENESS_S = Figure(
-    'taint_eviction_controller_pod_deletion_duration_seconds', 'From when a taint took effect to the deletion.',
+    'taint_eviction_controller_pod_deletion_duration_seconds',
+    'From when a taint took effect to the deletion.',
     buckets=(0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 30.0, 60.0, 120.0, 180.0, 240.0),
-)  # fmt: skip
+)
 FORCED_DELETIONS = Figure(
     'pod_gc_collector_force_delete_pods', 'Pods deleted because nobody else would.', ('namespace', 'reason')
-)  # fmt: skip
+)
 FORCED_ERRORS = Figure(
     'pod_gc_collector_force_delete_pod_errors', 'Such deletions that failed.', ('namespace', 'reason')
-)  # fmt: skip
-GC_SYNC_ERRORS = Figure(
-    'garbagecollector_controller_resources_sync_error', 'Failures to learn which kinds there are.'
-)  # fmt: skip
-CIDRS_ALLOCATED = Figure(
-    'node_ipam_controller_cidrset_cidrs_allocations', 'Networks given to nodes.', ('clusterCIDR',)
-)  # fmt: skip
+)
+GC_SYNC_ERRORS = Figure('garbagecollector_controller_resources_sync_error', 'Failures to learn which kinds there are.')
+CIDRS_ALLOCATED = Figure('node_ipam_controller_cidrset_cidrs_allocations', 'Networks given to nodes.', ('clusterCIDR',))
 CIDRS_USED = Figure(
     'node_ipam_controller_cidrset_usage_cidrs', 'Share of the networks that is given.', ('clusterCIDR',), gauge=True
-)  # fmt: skip
+)
 # Upstream's spelling.
 CIDRS_MAX = Figure('node_ipam_controller_cirdset_max_cidrs', 'Networks there are.', ('clusterCIDR',), gauge=True)
 CLAIMS_MADE = Figure('ephemeral_volume_controller_create', 'Claims asked for.')
@@ -93,16 +94,18 @@ LATE_CLASS_ERRORS = Figure('retroactive_storageclass_errors', 'Claims that could
 ROOT_CA_SYNCS = Figure('root_ca_cert_publisher_sync', 'Looks at a namespace.', ('code',))
 ROOT_CA_SYNC_S = Figure(
     'root_ca_cert_publisher_sync_duration_seconds', 'Length of a look at a namespace.', ('code',), _doubling(0.001, 15)
-)  # fmt: skip
+)
 RUNNING = Figure('running_managed_controllers', '1 while a controller runs.', ('name', 'manager'), gauge=True)
 NODES_HEALTH_S = Figure(
-    'node_collector_update_all_nodes_health_duration_seconds', 'Length of a look at all nodes.',
+    'node_collector_update_all_nodes_health_duration_seconds',
+    'Length of a look at all nodes.',
     buckets=tuple(0.01 * 4**n for n in range(8)),
-)  # fmt: skip
+)
 NODE_HEALTH_S = Figure(
-    'node_collector_update_node_health_duration_seconds', 'Length of a look at a node.',
+    'node_collector_update_node_health_duration_seconds',
+    'Length of a look at a node.',
     buckets=tuple(0.001 * 4**n for n in range(8)),
-)  # fmt: skip
+)
 ZONE_SIZE = Figure('node_collector_zone_size', 'Nodes of a zone.', ('zone',), gauge=True)
 ZONE_HEALTH = Figure('node_collector_zone_health', 'Healthy nodes of a zone in percent.', ('zone',), gauge=True)
 ZONE_SICK = Figure('node_collector_unhealthy_nodes_in_zone', 'Nodes of a zone not ready.', ('zone',), gauge=True)
@@ -111,21 +114,27 @@ HPA_PASSES = Figure(
     'horizontal_pod_autoscaler_controller_reconciliations', 'Passes over an autoscaler.', ('action', 'error')
 )
 HPA_PASS_S = Figure(
-    'horizontal_pod_autoscaler_controller_reconciliation_duration_seconds', 'Length of a pass over an autoscaler.',
-    ('action', 'error'), _doubling(0.001, 15),
-)  # fmt: skip
+    'horizontal_pod_autoscaler_controller_reconciliation_duration_seconds',
+    'Length of a pass over an autoscaler.',
+    ('action', 'error'),
+    _doubling(0.001, 15),
+)
 SCHEDULE_ATTEMPTS = Figure('scheduler_schedule_attempts', 'Decisions about pods.', ('result', 'profile'))
 SCHEDULE_S = Figure(
-    'scheduler_scheduling_attempt_duration_seconds', 'Length of a decision.', ('result', 'profile'),
+    'scheduler_scheduling_attempt_duration_seconds',
+    'Length of a decision.',
+    ('result', 'profile'),
     _doubling(0.001, 15),
-)  # fmt: skip
+)
 ALGORITHM_S = Figure(
     'scheduler_scheduling_algorithm_duration_seconds', 'Filtering and scoring.', buckets=_doubling(0.001, 15)
 )
 POD_SCHEDULING_S = Figure(
-    'scheduler_pod_scheduling_sli_duration_seconds', 'From the first attempt for a pod to the choice of its node.',
-    ('attempts',), _doubling(0.01, 20),
-)  # fmt: skip
+    'scheduler_pod_scheduling_sli_duration_seconds',
+    'From the first attempt for a pod to the choice of its node.',
+    ('attempts',),
+    _doubling(0.01, 20),
+)
 PREEMPTION_ATTEMPTS = Figure('scheduler_preemption_attempts', 'Decisions to make room.')
 PREEMPTION_VICTIMS = Figure('scheduler_preemption_victims', 'Pods chosen to make room.', buckets=_doubling(1.0, 7))
 

@@ -102,10 +102,19 @@ class Proxies:
         config = self._config
         assert config.ingress_kubeconfig is not None
         command = [
-            sys.executable, '-m', 'kingress', '--kubeconfig', str(config.ingress_kubeconfig.absolute()),
-            '--identity', self._identity(number), '--log-level', config.log_level, '--supervised',
-            '--private-ranges', ','.join(config.private_ranges),
-        ]  # fmt: skip
+            sys.executable,
+            '-m',
+            'kingress',
+            '--kubeconfig',
+            str(config.ingress_kubeconfig.absolute()),
+            '--identity',
+            self._identity(number),
+            '--log-level',
+            config.log_level,
+            '--supervised',
+            '--private-ranges',
+            ','.join(config.private_ranges),
+        ]
         ours, theirs = socket.socketpair()
         with ours, theirs:
             spawn = self._env.processes.spawn

@@ -132,17 +132,25 @@ class Metrics:
             'controller_runtime_reconcile', 'Reconciles by outcome.', ['controller', 'result'], registry=self.registry
         )
         self._seconds = Histogram(
-            'controller_runtime_reconcile_time_seconds', 'Length of a reconcile.', ['controller'],
+            'controller_runtime_reconcile_time_seconds',
+            'Length of a reconcile.',
+            ['controller'],
             registry=self.registry,
-        )  # fmt: skip
+        )
         self._waited = Histogram(
-            'workqueue_queue_duration_seconds', 'How long a key waited to be taken.', ['name'],
-            buckets=BUCKETS_S, registry=self.registry,
-        )  # fmt: skip
-        self._worked = Histogram(
-            'workqueue_work_duration_seconds', 'How long a key was worked on.', ['name'], buckets=BUCKETS_S,
+            'workqueue_queue_duration_seconds',
+            'How long a key waited to be taken.',
+            ['name'],
+            buckets=BUCKETS_S,
             registry=self.registry,
-        )  # fmt: skip
+        )
+        self._worked = Histogram(
+            'workqueue_work_duration_seconds',
+            'How long a key was worked on.',
+            ['name'],
+            buckets=BUCKETS_S,
+            registry=self.registry,
+        )
         self.leader = Gauge(
             'leader_election_master_status', '1 while this process leads.', ['name'], registry=self.registry
         )

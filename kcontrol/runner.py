@@ -57,9 +57,14 @@ class Runner:
     """All controllers of one term."""
 
     def __init__(
-        self, client: Client, env: Env, config: ControlConfig, controllers: Iterable[Controller | Loop],
-        *, metrics: Metrics | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        client: Client,
+        env: Env,
+        config: ControlConfig,
+        controllers: Iterable[Controller | Loop],
+        *,
+        metrics: Metrics | None = None,
+    ) -> None:
         self._env, self.metrics = env, metrics if metrics is not None else Metrics()
         self._informers = InformerSet(client, transform=strip_managed_fields)
         self._client = client
@@ -147,9 +152,11 @@ class Runner:
             began = self._env.clock.monotonic()
             trigger = triggers.take(key)
             cause = Cause(
-                controller=declared.name, reconcile=str(next(self._reconciles)),
-                object=reference(declared.primary, key), trigger=trigger.version if trigger else '',
-            )  # fmt: skip
+                controller=declared.name,
+                reconcile=str(next(self._reconciles)),
+                object=reference(declared.primary, key),
+                trigger=trigger.version if trigger else '',
+            )
             try:
                 with bound_contextvars(controller=declared.name, object=key), caused_by(cause):
                     outcome = await work_once(declared, ctx, key)

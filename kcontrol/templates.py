@@ -10,10 +10,19 @@ from kcore.meta.objects import Obj
 
 FEDERATION = 'federation'
 """The controller that knows the templates."""
-WORKLOAD_CONTROLLERS = frozenset({
-    'deployment', 'replicaset', 'replicationcontroller', 'statefulset', 'daemonset', 'job', 'cronjob',
-    'horizontalpodautoscaler', 'disruption',
-})  # fmt: skip
+WORKLOAD_CONTROLLERS = frozenset(
+    {
+        'deployment',
+        'replicaset',
+        'replicationcontroller',
+        'statefulset',
+        'daemonset',
+        'job',
+        'cronjob',
+        'horizontalpodautoscaler',
+        'disruption',
+    }
+)
 
 
 class Templates:

@@ -159,6 +159,10 @@ def reservation(volume: Obj, claim: Obj) -> Obj | None:
 
 def claim_ref(claim: Obj) -> Obj:
     return {
-        'apiVersion': 'v1', 'kind': 'PersistentVolumeClaim', 'namespace': namespace_of(claim), 'name': name_of(claim),
-        'uid': uid_of(claim), 'resourceVersion': claim['metadata'].get('resourceVersion', ''),
-    }  # fmt: skip
+        'apiVersion': 'v1',
+        'kind': 'PersistentVolumeClaim',
+        'namespace': namespace_of(claim),
+        'name': name_of(claim),
+        'uid': uid_of(claim),
+        'resourceVersion': claim['metadata'].get('resourceVersion', ''),
+    }

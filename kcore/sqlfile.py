@@ -11,10 +11,19 @@ from kcore.statefile import Damaged
 
 FAILURES = (sqlite3.Error, UnicodeDecodeError, Damaged)
 """What a call to a damaged file can raise. SQLite's messages may quote damaged names."""
-_OF_THE_MACHINE = frozenset((
-    sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN,
-    sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_PERM, sqlite3.SQLITE_PROTOCOL, sqlite3.SQLITE_INTERRUPT,
-))  # fmt: skip
+_OF_THE_MACHINE = frozenset(
+    (
+        sqlite3.SQLITE_BUSY,
+        sqlite3.SQLITE_LOCKED,
+        sqlite3.SQLITE_FULL,
+        sqlite3.SQLITE_IOERR,
+        sqlite3.SQLITE_CANTOPEN,
+        sqlite3.SQLITE_NOMEM,
+        sqlite3.SQLITE_PERM,
+        sqlite3.SQLITE_PROTOCOL,
+        sqlite3.SQLITE_INTERRUPT,
+    )
+)
 
 
 def is_damage(error: Exception, path: Path | None) -> bool:

@@ -127,9 +127,12 @@ class Lock:
     async def _before(self, mine: int) -> RangeReply:
         """The waiter directly before ours in the lock's queue, if there is one."""
         return await self._client.range(
-            self._prefix, prefix_end(self._prefix), limit=1, bounds=(0, 0, 0, mine - 1),
+            self._prefix,
+            prefix_end(self._prefix),
+            limit=1,
+            bounds=(0, 0, 0, mine - 1),
             sort=(SortTarget.CREATE, SortOrder.DESCEND),
-        )  # fmt: skip
+        )
 
 
 class Election:

@@ -6,9 +6,18 @@ from kcontrol.controller import Controller, Ctx, Loop, Result, Terminal, Watchin
 from kcontrol.runner import Runner
 
 __all__ = [
-    'Controller', 'Ctx', 'Loop', 'Result', 'Terminal', 'Watching', 'controller', 'loop', 'no_keys', 'own_key',
+    'Controller',
+    'Ctx',
+    'Loop',
+    'Result',
+    'Terminal',
+    'Watching',
+    'controller',
+    'loop',
+    'no_keys',
+    'own_key',
     'run_controllers',
-]  # fmt: skip
+]
 
 
 async def run_controllers(client: _Client, *controllers: Controller | Loop) -> None:

@@ -73,9 +73,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption('--kubeling-from', metavar='FILE', help='Start the fixtures from a file of `kctl cluster save`.')
     group.addoption('--kubeling-trust', action='store_true', help='Let the pods of that file reach this machine.')
     group.addoption(
-        '--kubeling-kubernetes', type=releases, metavar='1.NN,...', default=(),
+        '--kubeling-kubernetes',
+        type=releases,
+        metavar='1.NN,...',
+        default=(),
         help='Run each test that uses a cluster fixture on these releases of Kubernetes, or on "all".',
-    )  # fmt: skip
+    )
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

@@ -45,11 +45,17 @@ def quoted(token: str) -> Any:
 def value_of(given: Any) -> Any:
     [(kind, [value])] = given.items()
     makers = {
-        'int64': int, 'uint64': UInt, 'double': float, 'string': bytes.decode, 'bytes': bytes, 'null': lambda _: None,
-        'bool': lambda v: v == 'true', 'type': lambda v: TYPE_NAMES.get(v.decode()),
+        'int64': int,
+        'uint64': UInt,
+        'double': float,
+        'string': bytes.decode,
+        'bytes': bytes,
+        'null': lambda _: None,
+        'bool': lambda v: v == 'true',
+        'type': lambda v: TYPE_NAMES.get(v.decode()),
         'list': lambda v: [value_of(item) for item in v['values']],
         'map': lambda v: {value_of(e['key'][0]): value_of(e['value'][0]) for e in v['entries']},
-    }  # fmt: skip
+    }
     return makers[kind.removesuffix('_value')](value)
 
 

@@ -74,9 +74,14 @@ def binary(version: str) -> str | None:
 def shell(script: str, env: dict[str, str]) -> tuple[bool, str]:
     try:
         done = subprocess.run(
-            ['bash', '-euo', 'pipefail', '-c', script], env=env, capture_output=True, text=True, timeout=TIMEOUT_S,
-            check=False, stdin=subprocess.DEVNULL,
-        )  # fmt: skip
+            ['bash', '-euo', 'pipefail', '-c', script],
+            env=env,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_S,
+            check=False,
+            stdin=subprocess.DEVNULL,
+        )
     except subprocess.TimeoutExpired:
         return False, f'no end within {TIMEOUT_S} s'
     return done.returncode == 0, ' '.join((done.stderr or done.stdout).split())[-300:]
@@ -90,9 +95,17 @@ def newest_kubectl() -> str:
 def check_environment(namespace: str, kubeconfig: str, kubectl: str, **more: str) -> Iterator[dict[str, str]]:
     """The environment of a check, with an empty home directory. The namespace is deleted afterwards."""
     with tempfile.TemporaryDirectory() as home:
-        env = {**os.environ, 'KUBECONFIG': kubeconfig, 'HOME': home, 'NS': namespace, 'KUBECTL': kubectl,
-               'K': f'{kubectl} -n {namespace}', 'PYTHON': sys.executable, 'KUBECTL_KUBERC': 'false',
-               **more}  # fmt: skip
+        env = {
+            **os.environ,
+            'KUBECONFIG': kubeconfig,
+            'HOME': home,
+            'NS': namespace,
+            'KUBECTL': kubectl,
+            'K': f'{kubectl} -n {namespace}',
+            'PYTHON': sys.executable,
+            'KUBECTL_KUBERC': 'false',
+            **more,
+        }
         delete = functools.partial(shell, '$KUBECTL delete namespace $NS --wait=false --request-timeout=10s', env)
         with guard.on_stop(delete):
             yield env
@@ -185,15 +198,31 @@ def _client_versions() -> str:
 def report(found: Found, versions: Sequence[str]) -> str:
     verbs, clients, examples, programs = found
     lines = [
-        '# kubectl and other clients', '',
-        '`python scripts/compatibility.py --write` runs these checks and writes this page.', '',
-        '## kubectl', '', *table(verbs, versions), '', '## Python clients', '', _client_versions(), '',
-    ]  # fmt: skip
+        '# kubectl and other clients',
+        '',
+        '`python scripts/compatibility.py --write` runs these checks and writes this page.',
+        '',
+        '## kubectl',
+        '',
+        *table(verbs, versions),
+        '',
+        '## Python clients',
+        '',
+        _client_versions(),
+        '',
+    ]
     lines += ['| client | check | |', '|---|---|---|']
     lines += [f'| {o.subject} | {o.check} | {mark(o)} |' for o in clients]
-    lines += ['', "## kopf's own example operators", '',
-              'Run from its source distribution with `kopf run`, judged by what their handlers did: log lines, status,',
-              'events, children, refusals.', '', '| example | |', '|---|---|']  # fmt: skip
+    lines += [
+        '',
+        "## kopf's own example operators",
+        '',
+        'Run from its source distribution with `kopf run`, judged by what their handlers did: log lines, status,',
+        'events, children, refusals.',
+        '',
+        '| example | |',
+        '|---|---|',
+    ]
     lines += [f'| {o.check} | {mark(o)} |' for o in examples]
     lines += ['', '## Other programs', '', 'Unmodified; the checks are in `scripts/compatibility_run/`.', '']
     lines += ['| program | check | |', '|---|---|---|', *(f'| {o.subject} | {o.check} | {mark(o)} |' for o in programs)]

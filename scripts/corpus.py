@@ -25,8 +25,13 @@ from kcore.meta.objects import Obj
 from scripts.lab import guard
 
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
-CREATED = (DEFINITION, ('v1', 'Namespace'), ('v1', 'ServiceAccount'), ('scheduling.k8s.io/v1', 'PriorityClass'),
-           ('node.k8s.io/v1', 'RuntimeClass'))  # fmt: skip
+CREATED = (
+    DEFINITION,
+    ('v1', 'Namespace'),
+    ('v1', 'ServiceAccount'),
+    ('scheduling.k8s.io/v1', 'PriorityClass'),
+    ('node.k8s.io/v1', 'RuntimeClass'),
+)
 """The kinds that other objects refer to, in the order in which they are created."""
 ESTABLISHED_S = 30
 

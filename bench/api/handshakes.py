@@ -64,7 +64,9 @@ async def handshakes(server: Server, directory: Path, seconds: float) -> Cases:
         )
         rate, gets = await asyncio.gather(storm(seconds), load(server, 1, itertools.repeat(GET), seconds))
     figures.add(
-        handshakes_per_s=rate, get_p50_ms=gets.median('p50_ms'), get_p99_ms=gets.median('p99_ms'),
+        handshakes_per_s=rate,
+        get_p50_ms=gets.median('p50_ms'),
+        get_p99_ms=gets.median('p99_ms'),
         quiet_get_p99_ms=quiet.median('p99_ms'),
-    )  # fmt: skip
+    )
     yield 'handshakes', figures

@@ -38,13 +38,21 @@ class Server:
 
 def pod(name: str) -> bytes:
     container = {
-        'name': 'c', 'image': 'busybox', 'command': ['sleep', '1'], 'ports': [{'containerPort': 80}],
-        'resources': {'requests': {'cpu': '10m', 'memory': '16Mi'}}, 'env': [{'name': 'A', 'value': 'b'}],
-    }  # fmt: skip
-    return orjson.dumps({
-        'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name, 'labels': {'app': 'bench'}},
-        'spec': {'containers': [container]},
-    })  # fmt: skip
+        'name': 'c',
+        'image': 'busybox',
+        'command': ['sleep', '1'],
+        'ports': [{'containerPort': 80}],
+        'resources': {'requests': {'cpu': '10m', 'memory': '16Mi'}},
+        'env': [{'name': 'A', 'value': 'b'}],
+    }
+    return orjson.dumps(
+        {
+            'apiVersion': 'v1',
+            'kind': 'Pod',
+            'metadata': {'name': name, 'labels': {'app': 'bench'}},
+            'spec': {'containers': [container]},
+        }
+    )
 
 
 def request(method: str, path: str, body: bytes = b'', media: str = 'application/json') -> bytes:

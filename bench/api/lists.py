@@ -55,9 +55,10 @@ async def lists(server: Server, pods: int, nodes: int) -> Cases:
             took = sorted([await _all_pages(connection, path) for _ in range(REPEATS)])
             figures = Figures()
             figures.add(
-                first_ms=first * 1000, p50_ms=percentile(took, 0.5) * 1000,
+                first_ms=first * 1000,
+                p50_ms=percentile(took, 0.5) * 1000,
                 cpu_ms=(server.cpu_s() - cpu) / REPEATS * 1000,
-            )  # fmt: skip
+            )
             yield f'list-{name}', figures
     figures = Figures()
     figures.add(rss_mb=rss_mb(server.pid), per_object_kb=(rss_mb(server.pid) - before) * 1024 / (pods + nodes))

@@ -98,9 +98,11 @@ async def fanout(server: Server, seconds: float, watchers: int) -> Cases:
             figures, events = Figures(), watchers * (len(sent) - before)
             delays = sorted(delay for watch in timed for delay in watch.delays)
             figures.add(
-                events_per_s=events / (now() - sent[before]), p50_ms=percentile(delays, 0.5) * 1000,
-                p99_ms=percentile(delays, 0.99) * 1000, **cost(server.cpu_s() - cpu, events),
-            )  # fmt: skip
+                events_per_s=events / (now() - sent[before]),
+                p50_ms=percentile(delays, 0.5) * 1000,
+                p99_ms=percentile(delays, 0.99) * 1000,
+                **cost(server.cpu_s() - cpu, events),
+            )
             yield f'watch-{watchers}/{writers}-writers', figures
 
 

@@ -94,9 +94,14 @@ def kubeling(gates: Gates, checkout: Path = localcluster.ROOT) -> Iterator[Plane
     with localcluster.directory(checkout) as data:
         began = now()
         localcluster.up(
-            data, '--with-parent', '--nodes=0', f'--stores={MEMBERS}', f'--kubernetes-version={gates.release}',
-            checkout=checkout, KCONTROL_NODE_MONITOR_GRACE_PERIOD_S=str(NODE_GRACE_S),
-        )  # fmt: skip
+            data,
+            '--with-parent',
+            '--nodes=0',
+            f'--stores={MEMBERS}',
+            f'--kubernetes-version={gates.release}',
+            checkout=checkout,
+            KCONTROL_NODE_MONITOR_GRACE_PERIOD_S=str(NODE_GRACE_S),
+        )
         supervisor = clusters.of(Layout(data), Env.real())[clusters.SUPERVISOR]
         pids = {p.pid: p.name().partition('-')[0] for p in (supervisor, *supervisor.children(recursive=True))}
         with contextlib.closing(Client(data / 'kubeconfig', gates)) as admin:
@@ -136,9 +141,15 @@ class Upstream:
             common = ('--kubeconfig', side.kubeconfig, '--secure-port=0', '--leader-elect=false')
             common += ('--kube-api-qps=100000', '--kube-api-burst=100000')
             side.start(
-                'manager', side.program('kube-controller-manager'), *common, '--root-ca-file', side.authority.file,
-                '--service-account-private-key-file', side.token_key, f'--node-monitor-grace-period={NODE_GRACE_S}s',
-            )  # fmt: skip
+                'manager',
+                side.program('kube-controller-manager'),
+                *common,
+                '--root-ca-file',
+                side.authority.file,
+                '--service-account-private-key-file',
+                side.token_key,
+                f'--node-monitor-grace-period={NODE_GRACE_S}s',
+            )
             side.start('manager-scheduler', side.program('kube-scheduler'), *common)
             pids = {pid: name.partition('-')[0] for name, pid in side.pids().items()}
             try:
@@ -154,8 +165,21 @@ def _start_etcd(side: sides.Side) -> str:
     cluster = ','.join(f'{name}={peers}' for name, (_, peers) in members.items())
     for name, (clients, peers) in members.items():
         side.start(
-            name, side.program('etcd'), '--name', name, '--data-dir', side.folder / name, '--initial-cluster', cluster,
-            '--listen-client-urls', clients, '--advertise-client-urls', clients,
-            '--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers,
-        )  # fmt: skip
+            name,
+            side.program('etcd'),
+            '--name',
+            name,
+            '--data-dir',
+            side.folder / name,
+            '--initial-cluster',
+            cluster,
+            '--listen-client-urls',
+            clients,
+            '--advertise-client-urls',
+            clients,
+            '--listen-peer-urls',
+            peers,
+            '--initial-advertise-peer-urls',
+            peers,
+        )
     return ','.join(urls[:MEMBERS])

@@ -24,9 +24,11 @@ async def measure(lab: Lab) -> None:
             began, own, children = now(), time.thread_time(), children_cpu_s()
             image = await images.pull(reference, Keyring(), Progress())
             ours.add(
-                packed_mb=image.size_bytes / 1e6, wall_s=now() - began, download_cpu_s=time.thread_time() - own,
+                packed_mb=image.size_bytes / 1e6,
+                wall_s=now() - began,
+                download_cpu_s=time.thread_time() - own,
                 unpack_cpu_s=children_cpu_s() - children,
-            )  # fmt: skip
+            )
         with tempfile.TemporaryDirectory(dir=lab.directory) as target:
             children = children_cpu_s()
             for layer in manifest['layers']:

@@ -47,9 +47,17 @@ class Decisions:
 
     def _decide(self, c: Check, verb: str) -> Decision:
         question = union.Attributes(
-            self._user(c.account), verb, version='*' if c.resource else '', group=c.group, resource=c.resource,
-            subresource=c.subresource, namespace=c.namespace, name=c.name, path=c.path, field_selector=c.field_selector,
-        )  # fmt: skip
+            self._user(c.account),
+            verb,
+            version='*' if c.resource else '',
+            group=c.group,
+            resource=c.resource,
+            subresource=c.subresource,
+            namespace=c.namespace,
+            name=c.name,
+            path=c.path,
+            field_selector=c.field_selector,
+        )
         made = self._made.get(question)
         if made is None:
             self.pending = question

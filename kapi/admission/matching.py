@@ -24,9 +24,12 @@ CONFIGURATION_GROUP = 'admissionregistration.k8s.io'
 REVIEWS = {
     'authentication.k8s.io': ('selfsubjectreviews', 'tokenreviews'),
     'authorization.k8s.io': (
-        'localsubjectaccessreviews', 'selfsubjectaccessreviews', 'selfsubjectrulesreviews', 'subjectaccessreviews',
+        'localsubjectaccessreviews',
+        'selfsubjectaccessreviews',
+        'selfsubjectrulesreviews',
+        'subjectaccessreviews',
     ),
-}  # fmt: skip
+}
 """The resources that pass no admission, by group."""
 STATIC_SUFFIX = '.static.k8s.io'
 Static = Mapping[str, Mapping[str, Obj]]
@@ -142,11 +145,19 @@ def cel_request(a: Attributes) -> Obj:
     """
     r, asked = a.kind.resource, a.asked.resource
     request = {
-        'kind': _kind(a.body), 'resource': _resource_of(r), 'subResource': a.subresource,
-        'requestKind': _kind(a.shown or asked), 'requestResource': _resource_of(asked),
-        'requestSubResource': a.subresource, 'name': a.name, 'namespace': a.namespace, 'operation': a.operation,
-        'userInfo': a.user.info(), 'dryRun': a.dry_run, 'options': a.options or None,
-    }  # fmt: skip
+        'kind': _kind(a.body),
+        'resource': _resource_of(r),
+        'subResource': a.subresource,
+        'requestKind': _kind(a.shown or asked),
+        'requestResource': _resource_of(asked),
+        'requestSubResource': a.subresource,
+        'name': a.name,
+        'namespace': a.namespace,
+        'operation': a.operation,
+        'userInfo': a.user.info(),
+        'dryRun': a.dry_run,
+        'options': a.options or None,
+    }
     return {key: value for key, value in request.items() if value != ''}
 
 

@@ -23,9 +23,15 @@ from kcore.meta.schema import Node
 TYPES_MAX = 10
 """Kinds against which a policy is checked; upstream's figure."""
 _SCALARS = {
-    'string': 'string', 'int32': 'int', 'int64': 'int', 'number': 'double', 'boolean': 'bool', 'time': 'timestamp',
-    'micro-time': 'timestamp', 'bytes': 'bytes',
-}  # fmt: skip
+    'string': 'string',
+    'int32': 'int',
+    'int64': 'int',
+    'number': 'double',
+    'boolean': 'bool',
+    'time': 'timestamp',
+    'micro-time': 'timestamp',
+    'bytes': 'bytes',
+}
 """The CEL type of each scalar type of a schema. Quantities and int-or-string are `dyn`."""
 
 

@@ -38,9 +38,12 @@ def backend_of(spec: Obj) -> Backend | None:
     if not service:
         return None
     return Backend(
-        namespace=service.get('namespace') or '', service=service.get('name') or '', port=service.get('port') or 443,
-        ca_bundle=spec.get('caBundle') or '', insecure=bool(spec.get('insecureSkipTLSVerify')),
-    )  # fmt: skip
+        namespace=service.get('namespace') or '',
+        service=service.get('name') or '',
+        port=service.get('port') or 443,
+        ca_bundle=spec.get('caBundle') or '',
+        insecure=bool(spec.get('insecureSkipTLSVerify')),
+    )
 
 
 class Aggregator:
@@ -69,9 +72,13 @@ class Aggregator:
                 continue
             key = (spec.get('group') or '', spec.get('version') or '')
             remote = Remote(
-                entry.obj['metadata']['name'], *key, backend, condition_is(entry.obj, 'Available'),
-                int(spec.get('groupPriorityMinimum') or 0), int(spec.get('versionPriority') or 0),
-            )  # fmt: skip
+                entry.obj['metadata']['name'],
+                *key,
+                backend,
+                condition_is(entry.obj, 'Available'),
+                int(spec.get('groupPriorityMinimum') or 0),
+                int(spec.get('versionPriority') or 0),
+            )
             before = self._remotes.get(key)
             if before is not None and before.backend == backend:
                 remote.resources, remote.openapi_url = before.resources, before.openapi_url

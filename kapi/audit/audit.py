@@ -33,10 +33,17 @@ POLICY_FIELDS = frozenset({'apiVersion', 'kind', 'metadata', 'rules', 'omitStage
 RESOURCE_FIELDS = frozenset({'group', 'resources', 'resourceNames'})
 RULE_FIELDS = frozenset(
     (
-        'level', 'users', 'userGroups', 'verbs', 'resources', 'namespaces', 'nonResourceURLs', 'omitStages',
+        'level',
+        'users',
+        'userGroups',
+        'verbs',
+        'resources',
+        'namespaces',
+        'nonResourceURLs',
+        'omitStages',
         'omitManagedFields',
     )
-)  # fmt: skip
+)
 PATCH_ANNOTATION = 'patch.webhook.admission.k8s.io/'
 """The prefix of the annotation that holds a webhook's patch. Only levels that keep the request's body record it."""
 log = structlog.get_logger('kapi.audit')
@@ -209,9 +216,12 @@ class AuditLog:
 
     def write(self, stage: str, request: Mapping[str, Any]) -> None:
         event = {
-            'kind': 'Event', 'apiVersion': 'audit.k8s.io/v1', 'stage': stage, **request,
+            'kind': 'Event',
+            'apiVersion': 'audit.k8s.io/v1',
+            'stage': stage,
+            **request,
             'stageTimestamp': format_micro(self._env.clock.wall()),
-        }  # fmt: skip
+        }
         line = orjson.dumps(event) + b'\n'
         try:
             if self._path == STANDARD_OUTPUT:

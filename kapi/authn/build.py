@@ -102,10 +102,15 @@ def _oidc(config: ApiConfig) -> OidcSettings:
         prefix = f'{config.oidc_issuer_url}#'  # nobody else's user by accident
     claims = (c.partition('=') for c in config.oidc_required_claim)
     return OidcSettings(
-        config.oidc_issuer_url, config.oidc_client_id, config.oidc_username_claim,
-        '' if prefix == '-' else prefix, config.oidc_groups_claim, config.oidc_groups_prefix,
-        tuple((name, value) for name, _, value in claims), config.oidc_signing_algs,
-    )  # fmt: skip
+        config.oidc_issuer_url,
+        config.oidc_client_id,
+        config.oidc_username_claim,
+        '' if prefix == '-' else prefix,
+        config.oidc_groups_claim,
+        config.oidc_groups_prefix,
+        tuple((name, value) for name, _, value in claims),
+        config.oidc_signing_algs,
+    )
 
 
 def _tokens(config: ApiConfig, env: Env) -> Tokens:

@@ -76,9 +76,14 @@ class Remote:
         if authorization := f'Bearer {token}' if token else credentials.authorization:
             headers['Authorization'] = authorization
         request = self._pool.request(
-            method, url, data=data, headers=headers, ssl=credentials.tls, server_hostname=credentials.server_name,
+            method,
+            url,
+            data=data,
+            headers=headers,
+            ssl=credentials.tls,
+            server_hostname=credentials.server_name,
             allow_redirects=method == 'GET',
-        )  # fmt: skip
+        )
         try:
             async with asyncio.timeout(TIMEOUT_S), request as reply:
                 if not 200 <= reply.status < 300:

@@ -52,7 +52,7 @@ GROUPS: Mapping[str, tuple[Allow, ...]] = {
         _allow(frozenset({'create'}), 'authorization.k8s.io', 'selfsubjectaccessreviews', 'selfsubjectrulesreviews'),
         _allow(frozenset({'create'}), 'authentication.k8s.io', 'selfsubjectreviews'),
     ),
-}  # fmt: skip
+}
 ROLES: Mapping[str, tuple[str, ...]] = {
     'system:kube-controller-manager': (catchup.CONTROLLERS, catchup.MANAGER, catchup.SCHEDULER),
     'system:kube-scheduler': (catchup.SCHEDULER,),

@@ -65,8 +65,13 @@ def _review(a: Attributes) -> Obj:
         spec['nonResourceAttributes'] = {'path': a.path, 'verb': a.verb}
     else:
         asked = {
-            'verb': a.verb, 'group': a.group, 'version': a.version, 'resource': a.resource,
-            'subresource': a.subresource, 'namespace': a.namespace, 'name': a.name,
-        }  # fmt: skip
+            'verb': a.verb,
+            'group': a.group,
+            'version': a.version,
+            'resource': a.resource,
+            'subresource': a.subresource,
+            'namespace': a.namespace,
+            'name': a.name,
+        }
         spec['resourceAttributes'] = {k: v for k, v in asked.items() if v}
     return {'apiVersion': 'authorization.k8s.io/v1', 'kind': 'SubjectAccessReview', 'spec': spec}

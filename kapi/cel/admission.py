@@ -15,24 +15,43 @@ _PLAIN = frozenset({'bool', 'bytes', 'double', 'duration', 'int', 'null_type', '
 _KIND = struct('kubernetes.GroupVersionKind', group=STRING, version=STRING, kind=STRING)
 _RESOURCE = struct('kubernetes.GroupVersionResource', group=STRING, version=STRING, resource=STRING)
 _REQUEST = struct(
-    'kubernetes.AdmissionRequest', kind=_KIND, resource=_RESOURCE, subResource=STRING, requestKind=_KIND,
-    requestResource=_RESOURCE, requestSubResource=STRING, name=STRING, namespace=STRING, operation=STRING,
-    dryRun=BOOL, options=DYN,
+    'kubernetes.AdmissionRequest',
+    kind=_KIND,
+    resource=_RESOURCE,
+    subResource=STRING,
+    requestKind=_KIND,
+    requestResource=_RESOURCE,
+    requestSubResource=STRING,
+    name=STRING,
+    namespace=STRING,
+    operation=STRING,
+    dryRun=BOOL,
+    options=DYN,
     userInfo=struct('kubernetes.UserInfo', username=STRING, uid=STRING, groups=_TEXTS, extra=map_of(STRING, _TEXTS)),
-)  # fmt: skip
+)
 _CONDITION = struct(
     'kubernetes.NamespaceCondition', status=STRING, type=STRING, lastTransitionTime=_TIME, message=STRING, reason=STRING
 )
 _NAMESPACE = struct(
     'kubernetes.Namespace',
     metadata=struct(
-        'kubernetes.NamespaceMetadata', name=STRING, generateName=STRING, namespace=STRING, labels=_LABELS,
-        annotations=_LABELS, UID=STRING, creationTimestamp=_TIME, deletionGracePeriodSeconds=INT,
-        deletionTimestamp=_TIME, generation=INT, resourceVersion=STRING, finalizers=_TEXTS,
+        'kubernetes.NamespaceMetadata',
+        name=STRING,
+        generateName=STRING,
+        namespace=STRING,
+        labels=_LABELS,
+        annotations=_LABELS,
+        UID=STRING,
+        creationTimestamp=_TIME,
+        deletionGracePeriodSeconds=INT,
+        deletionTimestamp=_TIME,
+        generation=INT,
+        resourceVersion=STRING,
+        finalizers=_TEXTS,
     ),
     spec=struct('kubernetes.NamespaceSpec', finalizers=_TEXTS),
     status=struct('kubernetes.NamespaceStatus', conditions=list_of(_CONDITION), phase=STRING),
-)  # fmt: skip
+)
 ALWAYS: Mapping[str, Type] = {'object': DYN, 'oldObject': DYN, 'request': _REQUEST, 'namespaceObject': _NAMESPACE}
 AUTHORIZER: Mapping[str, Type] = {
     'authorizer': Type(Authorizer.cel_type),

@@ -17,8 +17,12 @@ from kcore.meta.times import age
 
 VISITS_MAX = 100_000
 """The most values that the path of one cell may visit. Unions and `..` multiply them."""
-_AGE = Col('Age', lambda obj, now: age(obj['metadata'].get('creationTimestamp'), now), 'date',
-           description='Time since the object was created.')  # fmt: skip
+_AGE = Col(
+    'Age',
+    lambda obj, now: age(obj['metadata'].get('creationTimestamp'), now),
+    'date',
+    description='Time since the object was created.',
+)
 
 
 def _parsed(path: str) -> Path | None:
@@ -56,10 +60,14 @@ def columns_of(declared: Any) -> tuple[Col, ...]:
     """The Table of a version; without a declaration just the age."""
     columns = tuple(
         Col(
-            c['name'], cell(path, c['type']), c['type'], c.get('format') or '', int(c.get('priority') or 0),
+            c['name'],
+            cell(path, c['type']),
+            c['type'],
+            c.get('format') or '',
+            int(c.get('priority') or 0),
             c.get('description') or f'Custom resource definition column (in JSONPath format): {c["jsonPath"]}',
         )
         for c in declared or ()
         if (path := _parsed(c['jsonPath'])) is not None
-    )  # fmt: skip
+    )
     return columns or (_AGE,)

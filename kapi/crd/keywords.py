@@ -18,13 +18,34 @@ from kcore.features.gates import Gates
 TYPES = ('array', 'boolean', 'integer', 'number', 'object', 'string')
 UNSUPPORTED = ('$ref', 'id', 'definitions', 'dependencies', 'patternProperties', 'additionalItems')
 _BESIDE_STATUS = {
-    **{word[0].lower() + word[1:]: word for word in (
-        'Description', 'Type', 'Format', 'Title', 'Maximum', 'ExclusiveMaximum', 'Minimum', 'ExclusiveMinimum',
-        'MaxLength', 'MinLength', 'Pattern', 'MaxItems', 'MinItems', 'UniqueItems', 'MultipleOf', 'Required', 'Items',
-        'Properties', 'ExternalDocs', 'Example',
-    )},
-    PRESERVE: 'XPreserveUnknownFields', RULES_WORD: 'XValidations',
-}  # fmt: skip
+    **{
+        word[0].lower() + word[1:]: word
+        for word in (
+            'Description',
+            'Type',
+            'Format',
+            'Title',
+            'Maximum',
+            'ExclusiveMaximum',
+            'Minimum',
+            'ExclusiveMinimum',
+            'MaxLength',
+            'MinLength',
+            'Pattern',
+            'MaxItems',
+            'MinItems',
+            'UniqueItems',
+            'MultipleOf',
+            'Required',
+            'Items',
+            'Properties',
+            'ExternalDocs',
+            'Example',
+        )
+    },
+    PRESERVE: 'XPreserveUnknownFields',
+    RULES_WORD: 'XValidations',
+}
 """The keywords that a root schema may have if the status is a subresource, with the names that the error uses."""
 
 

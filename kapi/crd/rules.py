@@ -84,9 +84,14 @@ def _compile_rule(raw: Props, props: Props) -> Rule:
     except BadPath:  # stored before paths were checked
         path = path.lstrip('.')
     return Rule(
-        source, mentions_old, bool(raw.get('optionalOldSelf')), (raw.get('message') or '').strip(),
-        raw.get('messageExpression') or '', raw.get('reason') or '', path,
-    )  # fmt: skip
+        source,
+        mentions_old,
+        bool(raw.get('optionalOldSelf')),
+        (raw.get('message') or '').strip(),
+        raw.get('messageExpression') or '',
+        raw.get('reason') or '',
+        path,
+    )
 
 
 def may_have_rules(props: Props) -> bool:

@@ -63,9 +63,12 @@ class Webhook:
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 async with self._transport.request(
-                    self._backend, 'POST', self._backend.path, data=orjson.dumps(review),
+                    self._backend,
+                    'POST',
+                    self._backend.path,
+                    data=orjson.dumps(review),
                     headers={'Content-Type': 'application/json', 'Accept': 'application/json'},
-                ) as reply:  # fmt: skip
+                ) as reply:
                     body = await read_all(reply, RESPONSE_BYTES_MAX)
                     if reply.status not in SUCCESS:
                         raise InternalError(self._failed(what, f'the server answered {reply.status}'))

@@ -64,9 +64,7 @@ _WRITES = ['get', 'create', 'update']
 
 
 def _schema(name: str, level: str, precedence: int, method: str, *rules: Obj) -> Obj:
-    spec: Obj = {
-        'priorityLevelConfiguration': {'name': level}, 'matchingPrecedence': precedence, 'rules': list(rules)
-    }  # fmt: skip
+    spec: Obj = {'priorityLevelConfiguration': {'name': level}, 'matchingPrecedence': precedence, 'rules': list(rules)}
     if method:
         spec['distinguisherMethod'] = {'type': method}
     return _object(name, spec)
@@ -85,31 +83,54 @@ _NODE_RESOURCES = (
 _LEASES = _namespaced(_WRITES, 'coordination.k8s.io', 'leases')
 _SYSTEM_ACCOUNTS = account('kube-system', '*')
 _ENDPOINTS_WRITERS = [
-    _MANAGER, account('kube-system', 'endpoint-controller'), account('kube-system', 'endpointslicemirroring-controller')
-]  # fmt: skip
+    _MANAGER,
+    account('kube-system', 'endpoint-controller'),
+    account('kube-system', 'endpointslicemirroring-controller'),
+]
 _EVERYBODY = [group('system:unauthenticated'), group('system:authenticated')]
 MANDATORY = frozenset({'exempt', 'catch-all'})
 """Schemas and levels that apply even while they are deleted."""
 SCHEMAS: tuple[Obj, ...] = (
     _schema('exempt', 'exempt', 1, '', _rule([group('system:masters')], _ALL, paths=_PATHS)),
     _schema('probes', 'exempt', 2, '', {'subjects': list(_EVERYBODY), 'nonResourceRules': [_HEALTH]}),
-    _schema('system-leader-election', 'leader-election', 100, 'ByUser',
-            _rule([_MANAGER, _SCHEDULER, _SYSTEM_ACCOUNTS], _LEASES)),
-    _schema('endpoint-controller', 'workload-high', 150, 'ByUser',
-            _rule(_ENDPOINTS_WRITERS, _namespaced(_WRITES, '', 'endpoints'))),
-    _schema('workload-leader-election', 'leader-election', 200, 'ByUser',
-            _rule([_SYSTEM_ACCOUNTS], _namespaced(_WRITES, '', 'endpoints', 'configmaps'), _LEASES)),
+    _schema(
+        'system-leader-election',
+        'leader-election',
+        100,
+        'ByUser',
+        _rule([_MANAGER, _SCHEDULER, _SYSTEM_ACCOUNTS], _LEASES),
+    ),
+    _schema(
+        'endpoint-controller',
+        'workload-high',
+        150,
+        'ByUser',
+        _rule(_ENDPOINTS_WRITERS, _namespaced(_WRITES, '', 'endpoints')),
+    ),
+    _schema(
+        'workload-leader-election',
+        'leader-election',
+        200,
+        'ByUser',
+        _rule([_SYSTEM_ACCOUNTS], _namespaced(_WRITES, '', 'endpoints', 'configmaps'), _LEASES),
+    ),
     _schema('system-node-high', 'node-high', 400, 'ByUser', _rule([group('system:nodes')], *_NODE_RESOURCES)),
     _schema('system-nodes', 'system', 500, 'ByUser', _rule([group('system:nodes')], _ALL, paths=_PATHS)),
     _schema('kube-controller-manager', 'workload-high', 800, 'ByNamespace', _rule([_MANAGER], _ALL, paths=_PATHS)),
     _schema('kube-scheduler', 'workload-high', 800, 'ByNamespace', _rule([_SCHEDULER], _ALL, paths=_PATHS)),
-    _schema('kube-system-service-accounts', 'workload-high', 900, 'ByNamespace',
-            _rule([_SYSTEM_ACCOUNTS], _ALL, paths=_PATHS)),
-    _schema('service-accounts', 'workload-low', 9000, 'ByUser',
-            _rule([group('system:serviceaccounts')], _ALL, paths=_PATHS)),
+    _schema(
+        'kube-system-service-accounts',
+        'workload-high',
+        900,
+        'ByNamespace',
+        _rule([_SYSTEM_ACCOUNTS], _ALL, paths=_PATHS),
+    ),
+    _schema(
+        'service-accounts', 'workload-low', 9000, 'ByUser', _rule([group('system:serviceaccounts')], _ALL, paths=_PATHS)
+    ),
     _schema('global-default', 'global-default', 9900, 'ByUser', _rule(list(_EVERYBODY), _ALL, paths=_PATHS)),
     _schema('catch-all', 'catch-all', 10000, 'ByUser', _rule(list(_EVERYBODY), _ALL, paths=_PATHS)),
-)  # fmt: skip
+)
 
 
 def retired(gates: Gates) -> tuple[str, ...]:

@@ -16,10 +16,28 @@ QUEUES_SHOWN_MAX = 1_000
 Row = Sequence[str]
 LEVELS = ('PriorityLevelName', 'ActiveQueues', 'IsIdle', 'IsQuiescing', 'WaitingRequests', 'ExecutingRequests',
           'DispatchedRequests', 'RejectedRequests', 'TimedoutRequests', 'CancelledRequests')  # fmt: skip
-QUEUES = ('PriorityLevelName', 'Index', 'PendingRequests', 'ExecutingRequests', 'SeatsInUse', 'NextDispatchR',
-          'InitialSeatsSum', 'MaxSeatsSum', 'TotalWorkSum')  # fmt: skip
-REQUESTS = ('PriorityLevelName', 'FlowSchemaName', 'QueueIndex', 'RequestIndexInQueue', 'FlowDistingsher',
-            'ArriveTime', 'InitialSeats', 'FinalSeats', 'AdditionalLatency')  # fmt: skip
+QUEUES = (
+    'PriorityLevelName',
+    'Index',
+    'PendingRequests',
+    'ExecutingRequests',
+    'SeatsInUse',
+    'NextDispatchR',
+    'InitialSeatsSum',
+    'MaxSeatsSum',
+    'TotalWorkSum',
+)
+REQUESTS = (
+    'PriorityLevelName',
+    'FlowSchemaName',
+    'QueueIndex',
+    'RequestIndexInQueue',
+    'FlowDistingsher',
+    'ArriveTime',
+    'InitialSeats',
+    'FinalSeats',
+    'AdditionalLatency',
+)
 NONE = '<none>'
 Counts = Mapping[str, Mapping[str, int]]
 """Level → `dispatched` or the reason of refusals → number."""
@@ -30,8 +48,14 @@ def levels(all_levels: Iterable[Level], counts: Counts) -> Iterator[Row]:
     for lv in all_levels:
         of = counts.get(lv.name, {})
         refused = of.get('queue-full', 0) + of.get('concurrency-limit', 0)
-        numbers = (lv.waiting, lv.executing, of.get('dispatched', 0), refused, of.get('time-out', 0),
-                   of.get('cancelled', 0))  # fmt: skip
+        numbers = (
+            lv.waiting,
+            lv.executing,
+            of.get('dispatched', 0),
+            refused,
+            of.get('time-out', 0),
+            of.get('cancelled', 0),
+        )
         if lv.exempt:
             yield (lv.name, *[NONE] * 5, *(str(n) for n in numbers[2:]))
         else:

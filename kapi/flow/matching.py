@@ -52,8 +52,11 @@ def _subject(subject: Obj, user: User) -> bool:
 
 def _resource(rule: Obj, info: RequestInfo) -> bool:
     full = f'{info.plural}/{info.subresource}' if info.subresource else info.plural
-    if not (_has(rule.get('verbs'), info.verb) and _has(rule.get('apiGroups'), info.group)
-            and _has(rule.get('resources'), full)):  # fmt: skip
+    if not (
+        _has(rule.get('verbs'), info.verb)
+        and _has(rule.get('apiGroups'), info.group)
+        and _has(rule.get('resources'), full)
+    ):
         return False
     return _has(rule.get('namespaces'), info.namespace) if info.namespace else bool(rule.get('clusterScope'))
 

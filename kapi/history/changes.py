@@ -112,10 +112,15 @@ class Change:
 
     def json(self) -> Obj:
         return {
-            'time': time_text(self.record.at), 'type': self.record.type, 'object': self.ref.json(),
-            'resourceVersion': str(self.record.rv), 'author': self.author(), 'summary': self.summary(),
-            'fields': self.fields, 'statusOnly': self.status_only,
-        }  # fmt: skip
+            'time': time_text(self.record.at),
+            'type': self.record.type,
+            'object': self.ref.json(),
+            'resourceVersion': str(self.record.rv),
+            'author': self.author(),
+            'summary': self.summary(),
+            'fields': self.fields,
+            'statusOnly': self.status_only,
+        }
 
 
 def note_of(record: Record) -> Note:
@@ -137,8 +142,16 @@ def author_of(record: Record, manager: str = '') -> Obj:
     else:
         text = f'{user} ({tool or manager})' if tool or manager else user
     author = {
-        'text': text, 'user': note.user, 'impersonatedBy': note.impersonator, 'agent': note.agent, 'manager': manager,
-        'command': cause.command, 'controller': cause.controller, 'reconcile': cause.reconcile, 'verb': note.verb,
-        'subresource': note.subresource, 'auditID': note.audit_id,
-    }  # fmt: skip
+        'text': text,
+        'user': note.user,
+        'impersonatedBy': note.impersonator,
+        'agent': note.agent,
+        'manager': manager,
+        'command': cause.command,
+        'controller': cause.controller,
+        'reconcile': cause.reconcile,
+        'verb': note.verb,
+        'subresource': note.subresource,
+        'auditID': note.audit_id,
+    }
     return {name: value for name, value in author.items() if value}

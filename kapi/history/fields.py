@@ -15,10 +15,14 @@ DEPTH_MAX = 50
 PATH_CHARS_MAX = 2**20
 """The path of each field repeats its parent's. A value whose fields would exceed this total is compared as a whole."""
 SUMMARY_FIELDS, SUMMARY_VALUE_CHARS = 3, 60
-_BOOKKEEPING = frozenset({
-    'metadata.managedFields', 'metadata.resourceVersion', 'metadata.generation',
-    'metadata.annotations[kubectl.kubernetes.io/last-applied-configuration]',
-})  # fmt: skip
+_BOOKKEEPING = frozenset(
+    {
+        'metadata.managedFields',
+        'metadata.resourceVersion',
+        'metadata.generation',
+        'metadata.annotations[kubectl.kubernetes.io/last-applied-configuration]',
+    }
+)
 _SECRET_PARTS = ('data', 'stringData', 'metadata.annotations')
 
 

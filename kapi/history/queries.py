@@ -120,6 +120,8 @@ async def timeline(reader: Reader, namespace: str, since: int, until: int, limit
             if len(items) > limit:
                 break
     return {
-        'items': items[:limit][::-1], 'more': len(items) > limit or len(records) == MILESTONES_MAX,
-        'now': time_text(reader.now), 'coverage': reader.coverage(since, until),
-    }  # fmt: skip
+        'items': items[:limit][::-1],
+        'more': len(items) > limit or len(records) == MILESTONES_MAX,
+        'now': time_text(reader.now),
+        'coverage': reader.coverage(since, until),
+    }

@@ -11,10 +11,19 @@ from kcore.meta.objects import Obj
 
 HUGE_PAGES = 'hugepages-'
 CONTAINER_RESOURCES = ('cpu', 'memory', 'ephemeral-storage')
-COUNTED = frozenset({
-    'configmaps', 'persistentvolumeclaims', 'pods', 'replicationcontrollers', 'resourcequotas', 'secrets', 'services',
-    'services.loadbalancers', 'services.nodeports',
-})  # fmt: skip
+COUNTED = frozenset(
+    {
+        'configmaps',
+        'persistentvolumeclaims',
+        'pods',
+        'replicationcontrollers',
+        'resourcequotas',
+        'secrets',
+        'services',
+        'services.loadbalancers',
+        'services.nodeports',
+    }
+)
 _IN_QUOTAS = COUNTED | {
     'requests.storage',
     *(side + name for side in ('', 'requests.', 'limits.') for name in CONTAINER_RESOURCES),

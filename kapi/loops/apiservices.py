@@ -100,10 +100,12 @@ class ApiServices:
             found[name] = {
                 'metadata': {'name': name, 'labels': {MANAGED: 'true' if custom else 'onstart'}},
                 'spec': {
-                    'group': r.group, 'version': r.version, 'versionPriority': 100 if custom else 15,
+                    'group': r.group,
+                    'version': r.version,
+                    'versionPriority': 100 if custom else 15,
                     'groupPriorityMinimum': CUSTOM_PRIORITY if custom else LOCAL_PRIORITY,
                 },
-            }  # fmt: skip
+            }
         return found
 
     def _damaged(self) -> bool:
@@ -224,15 +226,19 @@ def _aggregated(resources: Any, remote: Remote) -> Iterator[Obj]:
     for r in resources:
         name, _, sub = str(r.get('name', '')).partition('/')
         kind = {
-            'group': r.get('group') or remote.group, 'version': r.get('version') or remote.version,
+            'group': r.get('group') or remote.group,
+            'version': r.get('version') or remote.version,
             'kind': r.get('kind', ''),
-        }  # fmt: skip
+        }
         if not sub:
             parents[name] = {
-                'resource': name, 'responseKind': kind, 'scope': 'Namespaced' if r.get('namespaced') else 'Cluster',
-                'singularResource': r.get('singularName') or '', 'verbs': r.get('verbs') or [],
+                'resource': name,
+                'responseKind': kind,
+                'scope': 'Namespaced' if r.get('namespaced') else 'Cluster',
+                'singularResource': r.get('singularName') or '',
+                'verbs': r.get('verbs') or [],
                 **{k: r[k] for k in ('shortNames', 'categories') if r.get(k)},
-            }  # fmt: skip
+            }
         elif name in parents:
             entry = {'subresource': sub, 'responseKind': kind, 'verbs': r.get('verbs') or []}
             parents[name].setdefault('subresources', []).append(entry)

@@ -130,12 +130,20 @@ class AddressRepair:
         event = {
             'metadata': {'namespace': meta['namespace'], 'name': name},
             'involvedObject': {
-                'apiVersion': 'v1', 'kind': 'Service', 'name': meta['name'], 'namespace': meta['namespace'],
-                'uid': meta['uid'], 'resourceVersion': meta.get('resourceVersion', ''),
+                'apiVersion': 'v1',
+                'kind': 'Service',
+                'name': meta['name'],
+                'namespace': meta['namespace'],
+                'uid': meta['uid'],
+                'resourceVersion': meta.get('resourceVersion', ''),
             },
-            'type': 'Warning', 'reason': subject + reason, 'message': f'{noun} {address} {what}',
-            'count': 1, 'firstTimestamp': stamp, 'lastTimestamp': stamp,
+            'type': 'Warning',
+            'reason': subject + reason,
+            'message': f'{noun} {address} {what}',
+            'count': 1,
+            'firstTimestamp': stamp,
+            'lastTimestamp': stamp,
             'source': {'component': 'ipallocator-repair-controller' if is_ip else 'portallocator-repair-controller'},
-        }  # fmt: skip
+        }
         if await self._own.ensure(EVENTS, event):
             log.warning('service address', object=key_of(service), reason=subject + reason, address=address)

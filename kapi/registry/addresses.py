@@ -208,9 +208,11 @@ class ServiceAddresses:
         """Create the IPAddress object of a claim, unless it exists."""
         labels = {'ipaddress.kubernetes.io/ip-family': f'IPv{self.network.version}', MANAGED_BY: ALLOCATOR}
         metadata = {
-            'name': key.removeprefix(IPS), 'uid': self._env.new_uid(), 'labels': labels,
+            'name': key.removeprefix(IPS),
+            'uid': self._env.new_uid(),
+            'labels': labels,
             'creationTimestamp': format_time(self._env.clock.wall()),
-        }  # fmt: skip
+        }
         parent = {'resource': 'services', 'namespace': namespace_of(service), 'name': name_of(service)}
         shown = {'apiVersion': IP_ADDRESSES.api_version, 'kind': IP_ADDRESSES.kind, 'metadata': metadata}
         with suppress(KeyExists):

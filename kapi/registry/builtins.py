@@ -23,10 +23,14 @@ from kcore.meta.objects import Obj, annotations_of, spec_of
 
 OF_MANIFESTS = ('kubectl.kubernetes.io/last-applied-configuration', 'meta.helm.sh/release-name', addons.REPLACES)
 """Annotations which show that a write brings a whole manifest, and is no edit."""
-CLASSES = frozenset({
-    'csidrivers.storage.k8s.io', 'gatewayclasses.gateway.networking.k8s.io', 'ingressclasses.networking.k8s.io',
-    'storageclasses.storage.k8s.io',
-})  # fmt: skip
+CLASSES = frozenset(
+    {
+        'csidrivers.storage.k8s.io',
+        'gatewayclasses.gateway.networking.k8s.io',
+        'ingressclasses.networking.k8s.io',
+        'storageclasses.storage.k8s.io',
+    }
+)
 """The resources whose immutable fields may differ between a built-in object and its replacement."""
 
 

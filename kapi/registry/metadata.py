@@ -25,10 +25,17 @@ from kcore.meta.objects import Obj, key_of, uid_of
 from kcore.meta.times import format_time
 
 STANDARD_FINALIZERS = frozenset({'kubernetes', 'orphan', 'foregroundDeletion'})
-_ANY_FINALIZER = frozenset({
-    'admissionregistration.k8s.io', 'apiextensions.k8s.io', 'apiregistration.k8s.io', 'coordination.k8s.io',
-    'node.k8s.io', 'policy', 'events',
-})  # fmt: skip
+_ANY_FINALIZER = frozenset(
+    {
+        'admissionregistration.k8s.io',
+        'apiextensions.k8s.io',
+        'apiregistration.k8s.io',
+        'coordination.k8s.io',
+        'node.k8s.io',
+        'policy',
+        'events',
+    }
+)
 """The groups and core resources whose finalizers need no domain, like those of custom resources."""
 SUFFIX_LETTERS = 'bcdfghjklmnpqrstvwxz2456789'
 SUFFIX_LENGTH = 5

@@ -142,9 +142,13 @@ class DeleteOptions:
 
 UNSAFE = 'ignoreStoreReadErrorWithClusterBreakingPotential'
 _DELETE_TYPES = {
-    'gracePeriodSeconds': (int, 'int64'), 'preconditions': (dict, 'v1.Preconditions'), 'dryRun': (list, '[]string'),
-    'orphanDependents': (bool, 'bool'), 'propagationPolicy': (str, 'v1.DeletionPropagation'), UNSAFE: (bool, 'bool'),
-}  # fmt: skip
+    'gracePeriodSeconds': (int, 'int64'),
+    'preconditions': (dict, 'v1.Preconditions'),
+    'dryRun': (list, '[]string'),
+    'orphanDependents': (bool, 'bool'),
+    'propagationPolicy': (str, 'v1.DeletionPropagation'),
+    UNSAFE: (bool, 'bool'),
+}
 _PRECONDITION_TYPES = {'uid': (str, 'types.UID'), 'resourceVersion': (str, 'string')}
 
 

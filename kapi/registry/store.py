@@ -384,10 +384,20 @@ def _attributes(
 ) -> Attributes:
     name = (obj or old or {}).get('metadata', {}).get('name', '')
     return Attributes(
-        operation, kind, namespace, name, obj, old, write.user,
-        subresource=write.subresource, dry_run=write.options.dry_run, warnings=write.warnings,
-        annotations=write.annotations, request_options=write.options, requested=write.asked,
-    )  # fmt: skip
+        operation,
+        kind,
+        namespace,
+        name,
+        obj,
+        old,
+        write.user,
+        subresource=write.subresource,
+        dry_run=write.options.dry_run,
+        warnings=write.warnings,
+        annotations=write.annotations,
+        request_options=write.options,
+        requested=write.asked,
+    )
 
 
 def _refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:

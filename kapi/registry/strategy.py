@@ -17,9 +17,17 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 
 Cause = Literal[
-    'FieldValueRequired', 'FieldValueInvalid', 'FieldValueNotSupported', 'FieldValueForbidden', 'FieldValueDuplicate',
-    'FieldValueTooLong', 'FieldValueTypeInvalid', 'FieldValueNotFound', 'FieldValueTooMany', 'InternalError',
-]  # fmt: skip
+    'FieldValueRequired',
+    'FieldValueInvalid',
+    'FieldValueNotSupported',
+    'FieldValueForbidden',
+    'FieldValueDuplicate',
+    'FieldValueTooLong',
+    'FieldValueTypeInvalid',
+    'FieldValueNotFound',
+    'FieldValueTooMany',
+    'InternalError',
+]
 
 
 RESET_FOR_STATUS = ('labels', 'annotations', 'finalizers', 'ownerReferences', 'deletionTimestamp', 'selfLink')

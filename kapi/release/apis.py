@@ -18,8 +18,13 @@ from kcore.tasks import BadSetting
 
 BUILT_IN = (*kinds.KINDS, *kinds.GOVERNING, *kinds.VIRTUAL)
 OPTIONAL_GROUPS = (
-    'admissionregistration.k8s.io', 'autoscaling', 'batch', 'metrics.k8s.io', 'policy', 'storagemigration.k8s.io',
-)  # fmt: skip
+    'admissionregistration.k8s.io',
+    'autoscaling',
+    'batch',
+    'metrics.k8s.io',
+    'policy',
+    'storagemigration.k8s.io',
+)
 """The groups without which all components work."""
 _EARLY = frozenset({mutatingadmissionpolicy.KIND.resource, mutatingadmissionpolicybinding.KIND.resource})
 """Kinds that can be served before their release. Kubeling 0.2.0 served them, and `BETA`, at 1.33."""

@@ -30,9 +30,16 @@ JSON_SCHEMA = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSche
 OBJECT_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'
 OMITTED_TIMESTAMP = 'empty creationTimestamp is omitted'
 _TYPES: dict[str, NodeType] = {
-    's': 'string', 'd': 'number', 'b': 'boolean', 'Q': 'quantity', 'I': 'int-or-string', 'T': 'time',
-    'M': 'micro-time', 'y': 'bytes', 'D': 'string',
-}  # fmt: skip
+    's': 'string',
+    'd': 'number',
+    'b': 'boolean',
+    'Q': 'quantity',
+    'I': 'int-or-string',
+    'T': 'time',
+    'M': 'micro-time',
+    'y': 'bytes',
+    'D': 'string',
+}
 
 Json = dict[str, Any]
 Message = dict[int, tuple[str, str, str]]

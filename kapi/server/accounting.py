@@ -19,9 +19,15 @@ COMPONENT = 'apiserver'
 SLOW_REQUEST_S = 1.0
 """Slower requests are logged at info level."""
 _VERBS = {
-    'get': 'GET', 'list': 'LIST', 'watch': 'WATCH', 'create': 'POST', 'update': 'PUT', 'patch': 'PATCH',
-    'delete': 'DELETE', 'deletecollection': 'DELETE',
-}  # fmt: skip
+    'get': 'GET',
+    'list': 'LIST',
+    'watch': 'WATCH',
+    'create': 'POST',
+    'update': 'PUT',
+    'patch': 'PATCH',
+    'delete': 'DELETE',
+    'deletecollection': 'DELETE',
+}
 
 
 def count_long_running(ctx: Context) -> None:
@@ -42,8 +48,15 @@ def account(ctx: Context, code: int, seconds: float, *, terminated: bool) -> Non
         queued_s = ctx.seat.queued_s if ctx.seat is not None else 0.0
         metrics.observe(_labels(ctx), code, dry_run=dry_run, seconds=seconds, queued_s=queued_s)
     if seconds > SLOW_REQUEST_S and not (info.long_running or ctx.is_long_poll):
-        log.info('request was slow', path=info.path, verb=info.verb, code=code, took_ms=round(seconds * 1000),
-                 user=ctx.user.name, request=ctx.audit_id)  # fmt: skip
+        log.info(
+            'request was slow',
+            path=info.path,
+            verb=info.verb,
+            code=code,
+            took_ms=round(seconds * 1000),
+            user=ctx.user.name,
+            request=ctx.audit_id,
+        )
 
 
 def _labels(ctx: Context) -> Labels:

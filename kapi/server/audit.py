@@ -160,14 +160,23 @@ def _drop_managed_fields(value: Any) -> None:
 def _event(ctx: Context) -> Obj:
     info = ctx.info
     event: Obj = {
-        'level': ctx.audit.level, 'auditID': ctx.audit_id, 'requestURI': ctx.raw.raw_path, 'verb': info.verb,
-        'user': ctx.user.info(), 'sourceIPs': [ctx.raw.remote or ''], 'userAgent': ctx.user_agent,
+        'level': ctx.audit.level,
+        'auditID': ctx.audit_id,
+        'requestURI': ctx.raw.raw_path,
+        'verb': info.verb,
+        'user': ctx.user.info(),
+        'sourceIPs': [ctx.raw.remote or ''],
+        'userAgent': ctx.user_agent,
         'requestReceivedTimestamp': format_micro(ctx.server.env.clock.wall()),
-    }  # fmt: skip
+    }
     if info.is_resource:
         ref = {
-            'resource': info.plural, 'namespace': info.namespace, 'name': info.name, 'apiGroup': info.group,
-            'apiVersion': info.version, 'subresource': info.subresource,
-        }  # fmt: skip
+            'resource': info.plural,
+            'namespace': info.namespace,
+            'name': info.name,
+            'apiGroup': info.group,
+            'apiVersion': info.version,
+            'subresource': info.subresource,
+        }
         event['objectRef'] = {k: v for k, v in ref.items() if v}
     return event

@@ -182,9 +182,12 @@ def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: S
     for kind in kinds:
         r = kind.resource
         entry: Obj = {
-            'name': r.plural, 'singularName': kind.singular or r.kind.lower(), 'namespaced': r.namespaced,
-            'kind': r.kind, 'verbs': _verbs(kind),
-        }  # fmt: skip
+            'name': r.plural,
+            'singularName': kind.singular or r.kind.lower(),
+            'namespaced': r.namespaced,
+            'kind': r.kind,
+            'verbs': _verbs(kind),
+        }
         if kind.short:
             entry['shortNames'] = list(kind.short)
         if kind.categories:
@@ -195,9 +198,12 @@ def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: S
         for sub in _in_order(kind, subresources_of(kind)):
             body = sub.body or r
             found: Obj = {
-                'name': f'{r.plural}/{sub.name}', 'singularName': '', 'namespaced': r.namespaced, 'kind': body.kind,
+                'name': f'{r.plural}/{sub.name}',
+                'singularName': '',
+                'namespaced': r.namespaced,
+                'kind': body.kind,
                 'verbs': sorted(sub.verbs),
-            }  # fmt: skip
+            }
             if body.api_version != r.api_version:
                 found['group'], found['version'] = body.group, body.version
             resources.append(found)

@@ -205,9 +205,17 @@ def _message(head: Head) -> RawRequestMessage:
     target = head.path.decode(errors='surrogateescape')
     path, _, query = target.partition('?')
     return RawRequestMessage(
-        head.method.decode(), target, HttpVersion11, CIMultiDictProxy(headers), tuple(head.headers), False, None, False,
-        False, URL.build(path=path, query_string=query, encoded=True),
-    )  # fmt: skip
+        head.method.decode(),
+        target,
+        HttpVersion11,
+        CIMultiDictProxy(headers),
+        tuple(head.headers),
+        False,
+        None,
+        False,
+        False,
+        URL.build(path=path, query_string=query, encoded=True),
+    )
 
 
 class Exchange:

@@ -53,9 +53,11 @@ class Metrics(Collector):
         self.registry = registry = CollectorRegistry()
         describe_process(registry, lambda: gates)
         self.terminations = Counter(
-            'apiserver_request_terminations', 'Requests ended by flow control or their deadline.', (*LABELS, 'code'),
+            'apiserver_request_terminations',
+            'Requests ended by flow control or their deadline.',
+            (*LABELS, 'code'),
             registry=registry,
-        )  # fmt: skip
+        )
         self.longrunning = Gauge(
             'apiserver_longrunning_requests', 'Open watches and streams.', LABELS, registry=registry
         )

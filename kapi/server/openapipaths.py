@@ -29,20 +29,51 @@ _ID_VERBS = {'get': 'read', 'post': 'create', 'put': 'replace', 'deletecollectio
 _WRITE = ('dryRun', 'fieldManager', 'fieldValidation')
 _LIST = ('allowWatchBookmarks', 'continue', 'fieldSelector', 'labelSelector', 'limit', 'resourceVersion',
          'resourceVersionMatch', 'sendInitialEvents', 'timeoutSeconds', 'watch')  # fmt: skip
-_DELETE = ('dryRun', 'gracePeriodSeconds', 'ignoreStoreReadErrorWithClusterBreakingPotential', 'orphanDependents',
-           'propagationPolicy')  # fmt: skip
+_DELETE = (
+    'dryRun',
+    'gracePeriodSeconds',
+    'ignoreStoreReadErrorWithClusterBreakingPotential',
+    'orphanDependents',
+    'propagationPolicy',
+)
 _STREAM = ('container', 'stderr', 'stdin', 'stdout', 'tty')
 _QUERY = {
-    'list': _LIST, 'watch': _LIST, 'watchlist': _LIST, 'deletecollection': tuple(sorted(_DELETE + _LIST[1:-1])),
-    'delete': _DELETE, 'post': _WRITE, 'put': _WRITE, 'patch': (*_WRITE, 'force'),
-}  # fmt: skip
+    'list': _LIST,
+    'watch': _LIST,
+    'watchlist': _LIST,
+    'deletecollection': tuple(sorted(_DELETE + _LIST[1:-1])),
+    'delete': _DELETE,
+    'post': _WRITE,
+    'put': _WRITE,
+    'patch': (*_WRITE, 'force'),
+}
 _CUSTOM_QUERY = _QUERY | {'get': ('resourceVersion',), 'deletecollection': _LIST}
 _CONNECTIONS = {'attach': _STREAM, 'exec': ('command', *_STREAM), 'portforward': ('ports',), 'proxy': ('path',)}
-_LOG = ('container', 'follow', 'insecureSkipTLSVerifyBackend', 'limitBytes', 'previous', 'sinceSeconds', 'stream',
-        'tailLines', 'timestamps')  # fmt: skip
+_LOG = (
+    'container',
+    'follow',
+    'insecureSkipTLSVerifyBackend',
+    'limitBytes',
+    'previous',
+    'sinceSeconds',
+    'stream',
+    'tailLines',
+    'timestamps',
+)
 _INTEGERS = {'gracePeriodSeconds', 'limit', 'limitBytes', 'ports', 'sinceSeconds', 'tailLines', 'timeoutSeconds'}
-_BOOLEANS = {'allowWatchBookmarks', 'follow', 'force', _DELETE[2], 'insecureSkipTLSVerifyBackend', 'orphanDependents',
-             'previous', 'sendInitialEvents', *_STREAM[1:], 'timestamps', 'watch'}  # fmt: skip
+_BOOLEANS = {
+    'allowWatchBookmarks',
+    'follow',
+    'force',
+    _DELETE[2],
+    'insecureSkipTLSVerifyBackend',
+    'orphanDependents',
+    'previous',
+    'sendInitialEvents',
+    *_STREAM[1:],
+    'timestamps',
+    'watch',
+}
 _SUCCESSES = {'post': ('201', '202'), 'put': ('201',), 'patch': ('201',), 'delete': ('202',)}
 """The success codes of each action, besides 200."""
 _TEXT = {'type': 'string'}

@@ -152,9 +152,17 @@ def _questions(ctx: Context) -> tuple[Attributes, ...]:
     if not info.is_resource:
         return (Attributes(ctx.user, info.verb, path=info.path),)
     question = Attributes(
-        ctx.user, info.verb, info.group, info.version, info.plural, info.subresource, info.namespace,
-        info.name or _selected_name(info), '', text(info.query, 'fieldSelector') if info.query else '',
-    )  # fmt: skip
+        ctx.user,
+        info.verb,
+        info.group,
+        info.version,
+        info.plural,
+        info.subresource,
+        info.namespace,
+        info.name or _selected_name(info),
+        '',
+        text(info.query, 'fieldSelector') if info.query else '',
+    )
     if not info.long_running or info.verb != 'get' or info.group:
         return (question,)
     create = question._replace(verb='create')

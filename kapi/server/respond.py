@@ -247,12 +247,17 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
         ).encode() + body
     if not isinstance(protocol, Exchange):
         return None
-    protocol.stream.begin([
-        (b':status', b'%d' % reply.status), (b'content-type', reply.content_type.encode()),
-        (b'audit-id', ctx.audit_id.strip().encode()), (b'cache-control', b'no-cache, private'),
-        *[(name.lower().encode(), value.encode()) for name, value in ctx.answer_headers.items()],
-        (b'content-length', b'%d' % len(body)), (b'date', rfc822_formatted_time().encode()),
-    ])  # fmt: skip
+    protocol.stream.begin(
+        [
+            (b':status', b'%d' % reply.status),
+            (b'content-type', reply.content_type.encode()),
+            (b'audit-id', ctx.audit_id.strip().encode()),
+            (b'cache-control', b'no-cache, private'),
+            *[(name.lower().encode(), value.encode()) for name, value in ctx.answer_headers.items()],
+            (b'content-length', b'%d' % len(body)),
+            (b'date', rfc822_formatted_time().encode()),
+        ]
+    )
     protocol.stream.end(body)
     return b''
 

@@ -43,11 +43,12 @@ def _measured(kind: Kind, of: Obj, stats: Obj, now: datetime) -> Obj:
     kept = {k: meta[k] for k in ('name', 'namespace', 'labels') if meta.get(k)}
     window = (stats.get('cpu') or {}).get('windowSeconds') or 0
     return {
-        'kind': kind.resource.kind, 'apiVersion': kind.resource.api_version,
+        'kind': kind.resource.kind,
+        'apiVersion': kind.resource.api_version,
         'metadata': {**kept, 'creationTimestamp': format_time(now)},
         'timestamp': stats['cpu']['time'],
         'window': go_duration(float(window)),
-    }  # fmt: skip
+    }
 
 
 def of_node(node: Obj, summary: Obj | None, now: datetime) -> Obj | None:

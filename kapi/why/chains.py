@@ -79,13 +79,17 @@ def _managers(ref: Ref, obj: Obj, path: str) -> list[Obj]:
     entries = [entry for entry in meta(obj).get('managedFields') or () if get_path(entry, owned) is not None]
     return [
         {
-            'time': entry.get('time') or meta(obj)['creationTimestamp'], 'type': 'observed', 'object': ref.json(),
-            'resourceVersion': meta(obj)['resourceVersion'], 'fields': [], 'statusOnly': False,
+            'time': entry.get('time') or meta(obj)['creationTimestamp'],
+            'type': 'observed',
+            'object': ref.json(),
+            'resourceVersion': meta(obj)['resourceVersion'],
+            'fields': [],
+            'statusOnly': False,
             'author': {'text': f'unknown user ({entry.get("manager")})', 'manager': entry.get('manager')},
             'summary': f'{path} was set outside the history; program and time are from managedFields',
         }
         for entry in sorted(entries, key=lambda entry: entry.get('time') or '')[-1:]
-    ]  # fmt: skip
+    ]
 
 
 async def deletion_chain(reader: Reader, ref: Ref) -> list[Obj]:

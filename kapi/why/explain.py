@@ -65,10 +65,13 @@ async def explain(reader: Inquiry, ref: Ref) -> Obj:
         notes.append(f'This explanation may be incomplete, because you may not {listed(reader.denied)}.')
     worst = findings[0].severity if findings else 'info'
     return {
-        'object': ref.json(), 'state': 'gone' if obj is None else 'ok' if worst == 'info' else worst,
+        'object': ref.json(),
+        'state': 'gone' if obj is None else 'ok' if worst == 'info' else worst,
         'summary': findings[0].message if findings else 'No problem was found.',
-        'findings': [finding.json() for finding in findings], 'chains': causes, 'notes': notes,
-    }  # fmt: skip
+        'findings': [finding.json() for finding in findings],
+        'chains': causes,
+        'notes': notes,
+    }
 
 
 async def _present(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:

@@ -43,10 +43,15 @@ class Finding:
         table = {'table': {'columns': self.table[0], 'rows': self.table[1:]}} if len(self.table) > 1 else {}
         output = {'output': self.output} if self.output else {}
         return {
-            'reason': self.reason, 'severity': self.severity, 'object': self.ref.json(), 'message': self.message,
-            'details': [*filter(None, self.details)], 'advice': [*dict.fromkeys(filter(None, self.advice))],
-            **table, **output,
-        }  # fmt: skip
+            'reason': self.reason,
+            'severity': self.severity,
+            'object': self.ref.json(),
+            'message': self.message,
+            'details': [*filter(None, self.details)],
+            'advice': [*dict.fromkeys(filter(None, self.advice))],
+            **table,
+            **output,
+        }
 
 
 Findings = AsyncIterator[Finding]

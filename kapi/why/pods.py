@@ -31,9 +31,16 @@ SAMPLES_MAX = 5
 """The most pods that are explained out of many, one for each state."""
 _CREATE = {'configmaps': (CONFIGMAPS, 'configmap'), 'secrets': (SECRETS, 'secret generic')}
 _SETUP_FAILURES = frozenset({'FailedMount', 'FailedAttachVolume', 'FailedCreatePodSandBox'})
-_SURPRISES = frozenset({
-    'ImageStandIn', 'SharedNetwork', 'SecurityNotEnforced', 'VolumesLost', 'FailedPreStopHook', 'UserNotSwitched',
-})  # fmt: skip
+_SURPRISES = frozenset(
+    {
+        'ImageStandIn',
+        'SharedNetwork',
+        'SecurityNotEnforced',
+        'VolumesLost',
+        'FailedPreStopHook',
+        'UserNotSwitched',
+    }
+)
 """The reasons of warnings about a pod that runs, but not as its author expects."""
 _RESIZES = {
     'Deferred': ('The resize of the pod waits for room on its node.', 'Request less, or shrink or move other pods.'),

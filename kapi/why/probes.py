@@ -18,7 +18,7 @@ _RESULTS: Remedies = (
     (r'deadline exceeded|timed out|i/o timeout', 'The answer came too late. Raise timeoutSeconds (1 by default).'),
     (r'connection refused', f'The program has to listen on this port, and not only on 127.0.0.1. {_MORE_TIME}'),
     (r'', f'Check that this fits the program. {_MORE_TIME}'),
-)  # fmt: skip
+)
 
 
 async def refusal(reader: Inquiry, pod: Obj, probe: Obj, result: str) -> Mismatch | None:

@@ -31,7 +31,7 @@ PULLS: Remedies = (
     ),
     (r'not found|manifest unknown', f'The registry lacks this name or tag. Check both for typing errors. {_LOAD}'),
     (r'', f'Check the name and the tag of the image. For a private registry, add imagePullSecrets. {_LOAD}'),
-)  # fmt: skip
+)
 
 STARTS: Remedies = (
     (

@@ -47,8 +47,10 @@ class Refused(Exception):
         return f'{prefix}: {doing}{self}'
 
     def _causes(self, details: Obj) -> str:
-        lines = [f'{c.get("field")}: {c.get("message")}' if c.get('field') else str(c.get('message'))
-                 for c in details.get('causes') or ()]  # fmt: skip
+        lines = [
+            f'{c.get("field")}: {c.get("message")}' if c.get('field') else str(c.get('message'))
+            for c in details.get('causes') or ()
+        ]
         if not lines:
             return f': {self}'
         return f': {lines[0]}' if len(lines) == 1 else ': \n' + '\n'.join(f'* {line}' for line in lines)

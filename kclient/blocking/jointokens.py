@@ -35,15 +35,21 @@ def new_token(lasts_s: float, description: str) -> tuple[str, Obj]:
     """A bootstrap token and its Secret."""
     number, secret = (''.join(secrets.choice(ALPHABET) for _ in range(length)) for length in (6, 16))
     data = {
-        'token-id': number, 'token-secret': secret, 'description': description,
-        'usage-bootstrap-authentication': 'true', 'usage-bootstrap-signing': 'true',
-    }  # fmt: skip
+        'token-id': number,
+        'token-secret': secret,
+        'description': description,
+        'usage-bootstrap-authentication': 'true',
+        'usage-bootstrap-signing': 'true',
+    }
     if lasts_s:
         data['expiration'] = format_time(Env.real().clock.wall() + timedelta(seconds=lasts_s))
     return f'{number}.{secret}', {
-        'apiVersion': 'v1', 'kind': 'Secret', 'type': TYPE,
-        'metadata': {'name': f'bootstrap-token-{number}', 'namespace': 'kube-system'}, 'stringData': data,
-    }  # fmt: skip
+        'apiVersion': 'v1',
+        'kind': 'Secret',
+        'type': TYPE,
+        'metadata': {'name': f'bootstrap-token-{number}', 'namespace': 'kube-system'},
+        'stringData': data,
+    }
 
 
 def token_secrets(http: Http) -> list[Obj]:

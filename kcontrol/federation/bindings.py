@@ -66,9 +66,15 @@ def dependencies(template: Obj) -> Iterable[str]:
 
 
 def decide(
-    template: Obj, policy: Obj, before: Obj, records: Mapping[str, Obj], now: datetime, *, room: Callable[[str], int],
+    template: Obj,
+    policy: Obj,
+    before: Obj,
+    records: Mapping[str, Obj],
+    now: datetime,
+    *,
+    room: Callable[[str], int],
     is_up: Callable[[str, int | None], bool],
-) -> Decision:  # fmt: skip
+) -> Decision:
     """Decide where a template is placed.
 
     `before` is the binding's spec so far, and `is_up` says whether a member runs a given number of replicas.

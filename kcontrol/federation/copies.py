@@ -20,10 +20,14 @@ IMPORT_KEY = f'{GROUP}/import'
 """The key that marks what the hub creates for an exported Service, and nothing else."""
 RETAIN_REPLICAS = f'{GROUP}/retain-replicas'
 _HUB_NOTES = (
-    POLICY_ANNOTATION, 'kubectl.kubernetes.io/last-applied-configuration', 'deployment.kubernetes.io/',
-    'deprecated.daemonset.', 'pv.kubernetes.io/', 'volume.kubernetes.io/',
+    POLICY_ANNOTATION,
+    'kubectl.kubernetes.io/last-applied-configuration',
+    'deployment.kubernetes.io/',
+    'deprecated.daemonset.',
+    'pv.kubernetes.io/',
+    'volume.kubernetes.io/',
     'volume.beta.kubernetes.io/storage-provisioner',
-)  # fmt: skip
+)
 _JOB_LABELS = ('controller-uid', 'batch.kubernetes.io/controller-uid')
 
 

@@ -40,7 +40,7 @@ from kcore.meta.objects import (
     spec_of,
     split_key,
     status_of,
-)  # fmt: skip
+)
 
 KINDS = (IMPORTS, SERVICES, ENDPOINTSLICES)
 ROSTERS = 'rosters'

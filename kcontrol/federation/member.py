@@ -104,9 +104,13 @@ class Member:
                 self.leave_alone(ref)
             else:
                 await self.client.delete(
-                    ref.resource, ref.name, ref.namespace or None, propagation='Background', uid=uid_of(live),
+                    ref.resource,
+                    ref.name,
+                    ref.namespace or None,
+                    propagation='Background',
+                    uid=uid_of(live),
                     resource_version=live['metadata']['resourceVersion'],
-                )  # fmt: skip
+                )
             return
         try:
             imported = copies.IMPORT_KEY in wanted['metadata']['annotations']  # only into namespaces that exist

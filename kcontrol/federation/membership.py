@@ -54,9 +54,13 @@ def access(record: Obj, secret: Obj | None) -> ClientConfig:
     if not token or not token.isprintable():
         raise ConfigError(f'the Secret {NAMESPACE}/{name_of(record)} is missing or has no token')
     return ClientConfig(
-        tuple(spec['apiEndpoints']), data.get('caBundle') or None, token=token, proxy=spec.get('proxyURL', ''),
-        insecure=spec.get('insecureSkipTLSVerification', False), server_name=spec.get('tlsServerName', ''),
-    )  # fmt: skip
+        tuple(spec['apiEndpoints']),
+        data.get('caBundle') or None,
+        token=token,
+        proxy=spec.get('proxyURL', ''),
+        insecure=spec.get('insecureSkipTLSVerification', False),
+        server_name=spec.get('tlsServerName', ''),
+    )
 
 
 def _failure(server: str, error: Exception) -> str:

@@ -15,10 +15,16 @@ from kcore.meta.selectors import SelectorError, from_label_selector
 LOCAL_KINDS = frozenset({'Pod', 'Node', 'Event', 'Event.events.k8s.io'})
 LOCAL_OBJECTS = frozenset({('ServiceAccount', 'default'), ('ConfigMap', 'kube-root-ca.crt'), ('Service', 'kubernetes')})
 LOCAL_NAMESPACES = frozenset({'kube-system', 'kube-public', 'kube-node-lease', NAMESPACE})
-CONFINING = frozenset({
-    'Role.rbac.authorization.k8s.io', 'RoleBinding.rbac.authorization.k8s.io', 'ResourceQuota', 'LimitRange',
-    'Endpoints', 'EndpointSlice.discovery.k8s.io',
-})  # fmt: skip
+CONFINING = frozenset(
+    {
+        'Role.rbac.authorization.k8s.io',
+        'RoleBinding.rbac.authorization.k8s.io',
+        'ResourceQuota',
+        'LimitRange',
+        'Endpoints',
+        'EndpointSlice.discovery.k8s.io',
+    }
+)
 """Kinds that a namespace's users may not write freely. Its policies must not write them with the hub's rights."""
 
 

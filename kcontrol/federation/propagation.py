@@ -16,7 +16,7 @@ from kcontrol.federation.member import CONTAINERS, Member
 from kcontrol.federation.model import Ref, Verdict, conditions, kind_of, replicas_of
 from kcontrol.federation.overrides import override
 from kcontrol.federation.workers import RETRY_CAP_S, Pending, filled
-from kcore.contracts.federation import (  # fmt: skip
+from kcore.contracts.federation import (
     BINDINGS,
     CLUSTER_OVERRIDES,
     CLUSTER_POLICIES,
@@ -38,7 +38,7 @@ from kcore.meta.objects import (
     spec_of,
     status_of,
     uid_of,
-)  # fmt: skip
+)
 from kcore.meta.patch import PatchError, two_way_merge_patch
 
 DEPENDENCY_INDEX = 'dependency'
@@ -122,9 +122,14 @@ class Propagation:
             decision = Decision(kept, (True, 'Finished', 'the Job has finished'))
         elif policy:
             decision = bindings.decide(
-                template, policy, before, records, self._c.now(), room=partial(self._room, template),
+                template,
+                policy,
+                before,
+                records,
+                self._c.now(),
+                room=partial(self._room, template),
                 is_up=partial(self._is_up, ref),
-            )  # fmt: skip
+            )
         elif users:
             decision = Decision({}, (True, 'Dependency', 'it follows the objects that refer to it'))
         elif POLICY_ANNOTATION in annotations_of(template):

@@ -15,11 +15,16 @@ COUNTERS = {
     'ReplicaSet.apps': _REPLICAS,
     'ReplicationController': _REPLICAS,
     'DaemonSet.apps': (
-        'currentNumberScheduled', 'desiredNumberScheduled', 'updatedNumberScheduled', 'numberMisscheduled',
-        'numberReady', 'numberAvailable', 'numberUnavailable',
+        'currentNumberScheduled',
+        'desiredNumberScheduled',
+        'updatedNumberScheduled',
+        'numberMisscheduled',
+        'numberReady',
+        'numberAvailable',
+        'numberUnavailable',
     ),
     'PodDisruptionBudget.policy': ('currentHealthy', 'desiredHealthy', 'expectedPods', 'disruptionsAllowed'),
-}  # fmt: skip
+}
 
 
 def is_finished(obj: Obj) -> bool:

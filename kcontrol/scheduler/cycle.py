@@ -92,11 +92,16 @@ READ_BACK_CAP_S = 5.0
 
 _UNCERTAIN = (Conflict, Unavailable, Timeout, ServerFailed, TooManyRequests)
 _DEVICE_KINDS: dict[Resource, Literal['class', 'slice', 'rule']] = {
-    DEVICECLASSES: 'class', RESOURCESLICES: 'slice', DEVICETAINTRULES: 'rule',
-}  # fmt: skip
+    DEVICECLASSES: 'class',
+    RESOURCESLICES: 'slice',
+    DEVICETAINTRULES: 'rule',
+}
 _QUEUES = {
-    'active': Place.ACTIVE, 'backoff': Place.BACKOFF, 'unschedulable': Place.UNSCHEDULABLE, 'gated': Place.GATED,
-}  # fmt: skip
+    'active': Place.ACTIVE,
+    'backoff': Place.BACKOFF,
+    'unschedulable': Place.UNSCHEDULABLE,
+    'gated': Place.GATED,
+}
 """The scheduler's queues, under the names that upstream's `scheduler_pending_pods` gives them."""
 
 

@@ -82,10 +82,17 @@ class Reporter:
         if (known.get('status'), known.get('message')) != ('False', failure.message):
             now = format_time(self._env.clock.wall())
             since = (known.get('status') == 'False' and known.get('lastTransitionTime')) or now
-            patch['conditions'] = [{
-                'type': 'PodScheduled', 'status': 'False', 'reason': failure.reason, 'message': failure.message,
-                'lastProbeTime': None, 'lastTransitionTime': since, **self._observed(pod),
-            }]  # fmt: skip
+            patch['conditions'] = [
+                {
+                    'type': 'PodScheduled',
+                    'status': 'False',
+                    'reason': failure.reason,
+                    'message': failure.message,
+                    'lastProbeTime': None,
+                    'lastTransitionTime': since,
+                    **self._observed(pod),
+                }
+            ]
         expected = failure.was_placed and self._gates.is_open('NominatedNodeNameForExpectation')
         if expected or failure.nominated != (status_of(pod.obj).get('nominatedNodeName') or ''):
             patch['nominatedNodeName'] = failure.nominated or None
@@ -101,10 +108,14 @@ class Reporter:
 
     async def _evict(self, victim: PodInfo, pod: PodInfo, node: str) -> None:
         condition = {
-            'type': 'DisruptionTarget', 'status': 'True', 'reason': 'PreemptionByScheduler',
+            'type': 'DisruptionTarget',
+            'status': 'True',
+            'reason': 'PreemptionByScheduler',
             'message': f'{pod.scheduler}: preempting to accommodate a higher priority pod',
-            'lastProbeTime': None, 'lastTransitionTime': format_time(self._env.clock.wall()), **self._observed(victim),
-        }  # fmt: skip
+            'lastProbeTime': None,
+            'lastTransitionTime': format_time(self._env.clock.wall()),
+            **self._observed(victim),
+        }
         kinds = [*(c['type'] for c in status_of(victim.obj).get('conditions') or ()), condition['type']]
         order = {'$setElementOrder/conditions': [{'type': kind} for kind in dict.fromkeys(kinds)]}  # the new one last
         status = {'status': {'conditions': [condition], **order}, 'metadata': {'uid': victim.uid}}

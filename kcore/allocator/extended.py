@@ -33,9 +33,12 @@ def claim_for(pod: Obj, classes: Mapping[str, str]) -> tuple[Obj, list[Obj]]:
         mappings += ({'containerName': user, 'resourceName': resource, 'requestName': name} for user, name in users)
     owner = {'apiVersion': 'v1', 'kind': 'Pod', 'name': name_of(pod), 'uid': uid_of(pod), 'controller': True}
     metadata = {
-        'namespace': namespace_of(pod), 'name': UNNAMED, 'generateName': f'{name_of(pod)}-extended-resources-',
-        'annotations': {EXTENDED_CLAIM: 'true'}, 'ownerReferences': [owner],
-    }  # fmt: skip
+        'namespace': namespace_of(pod),
+        'name': UNNAMED,
+        'generateName': f'{name_of(pod)}-extended-resources-',
+        'annotations': {EXTENDED_CLAIM: 'true'},
+        'ownerReferences': [owner],
+    }
     requests.sort(key=lambda request: request['name'])
     return {'metadata': metadata, 'spec': {'devices': {'requests': requests}}}, mappings
 

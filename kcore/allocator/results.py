@@ -58,12 +58,17 @@ def _given(**fields: object) -> Obj:
 def _result(pick: Pick, new_id: Callable[[], str]) -> Obj:
     request, device, consumed = pick
     return _given(
-        request=request.name, driver=device.id.driver, pool=device.id.pool, device=device.id.name,
-        adminAccess=request.admin, tolerations=request.obj.get('tolerations'),
-        shareID=device.shareable and new_id(), consumedCapacity=consumed,
+        request=request.name,
+        driver=device.id.driver,
+        pool=device.id.pool,
+        device=device.id.name,
+        adminAccess=request.admin,
+        tolerations=request.obj.get('tolerations'),
+        shareID=device.shareable and new_id(),
+        consumedCapacity=consumed,
         bindingConditions=device.obj.get('bindingConditions'),
         bindingFailureConditions=device.obj.get('bindingFailureConditions'),
-    )  # fmt: skip
+    )
 
 
 def _of_classes(requests: Sequence[Request]) -> Iterator[Obj]:

@@ -51,9 +51,16 @@ _WALKS = (
     'includes', 'math.greatest', 'math.least',
 )  # fmt: skip
 TURNS: Mapping[str, tuple[int, int]] = {
-    'all': (3, 0), 'exists': (4, 0), 'existsOne': (0, 2), 'filter': (0, 13), 'map': (0, 12), 'transformList': (0, 12),
-    'transformMap': (0, 3), 'transformMapEntry': (0, 2), 'sortBy': (0, 13),
-}  # fmt: skip
+    'all': (3, 0),
+    'exists': (4, 0),
+    'existsOne': (0, 2),
+    'filter': (0, 13),
+    'map': (0, 12),
+    'transformList': (0, 12),
+    'transformMap': (0, 3),
+    'transformMapEntry': (0, 2),
+    'sortBy': (0, 13),
+}
 """What a macro costs for each element that it looks at, and for each that it counts or keeps."""
 PRICES: Mapping[str, Callable[..., int]] = {
     **dict.fromkeys(_SCANS, _scan),

@@ -9,9 +9,16 @@ from typing import Any
 
 INT_MIN, INT_MAX, UINT_MAX = -(2**63), 2**63 - 1, 2**64 - 1
 _BUILT_IN = {
-    bool: 'bool', int: 'int', float: 'double', str: 'string', bytes: 'bytes', list: 'list', tuple: 'list', dict: 'map',
+    bool: 'bool',
+    int: 'int',
+    float: 'double',
+    str: 'string',
+    bytes: 'bytes',
+    list: 'list',
+    tuple: 'list',
+    dict: 'map',
     type(None): 'null_type',
-}  # fmt: skip
+}
 
 
 class EvalError(Exception):

@@ -10,9 +10,11 @@ NAMESPACE = 'kubeling-federation'
 ACCOUNT = 'kubeling-federation'
 """The hub's ServiceAccount in a member's kube-system, and its ClusterRoleBinding."""
 TOKEN_REQUEST = {
-    'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenRequest',
-    'metadata': {'name': ACCOUNT, 'namespace': 'kube-system'}, 'spec': {'expirationSeconds': 90 * 86_400},
-}  # fmt: skip
+    'apiVersion': 'authentication.k8s.io/v1',
+    'kind': 'TokenRequest',
+    'metadata': {'name': ACCOUNT, 'namespace': 'kube-system'},
+    'spec': {'expirationSeconds': 90 * 86_400},
+}
 
 HUB_LABEL = f'{GROUP}/hub'
 """The label on all that a hub creates in a member. Its value is the uid of the hub's kube-system."""

@@ -56,9 +56,14 @@ def conditions(obj: Obj, old: Iterable[Obj] | None, verdicts: Mapping[str, Verdi
     new = []
     for kind, (holds, reason, message) in verdicts.items():
         same = known.get(kind, {}).get('status') == str(holds)
-        new.append({
-            'type': kind, 'status': str(holds), 'reason': reason or kind, 'message': message,
-            'observedGeneration': obj['metadata'].get('generation', 1),
-            'lastTransitionTime': known[kind]['lastTransitionTime'] if same else format_time(now),
-        })  # fmt: skip
+        new.append(
+            {
+                'type': kind,
+                'status': str(holds),
+                'reason': reason or kind,
+                'message': message,
+                'observedGeneration': obj['metadata'].get('generation', 1),
+                'lastTransitionTime': known[kind]['lastTransitionTime'] if same else format_time(now),
+            }
+        )
     return new + [c for kind, c in known.items() if '/' in kind]

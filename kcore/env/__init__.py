@@ -34,10 +34,31 @@ from kcore.env.net import Network, ProtocolFactory, RealNetwork, RealServer, Ser
 from kcore.env.processes import FileOrFd, Process, Processes, RealProcess, RealProcesses
 
 __all__ = [
-    'AHEAD_BYTES', 'DISK_FULL', 'QUICK_CALLS', 'QUICK_S', 'SLOW_CALLS', 'SLOW_S', 'AppendFile', 'Clock', 'Disk', 'Env',
-    'FileOrFd', 'Network', 'Process', 'Processes', 'ProtocolFactory', 'RealAppendFile', 'RealClock', 'RealDisk',
-    'RealNetwork', 'RealProcess', 'RealProcesses', 'RealServer', 'Server', 'is_full',
-]  # fmt: skip
+    'AHEAD_BYTES',
+    'DISK_FULL',
+    'QUICK_CALLS',
+    'QUICK_S',
+    'SLOW_CALLS',
+    'SLOW_S',
+    'AppendFile',
+    'Clock',
+    'Disk',
+    'Env',
+    'FileOrFd',
+    'Network',
+    'Process',
+    'Processes',
+    'ProtocolFactory',
+    'RealAppendFile',
+    'RealClock',
+    'RealDisk',
+    'RealNetwork',
+    'RealProcess',
+    'RealProcesses',
+    'RealServer',
+    'Server',
+    'is_full',
+]
 
 
 class Clock(Protocol):

@@ -22,9 +22,14 @@ PIECE_BYTES = 32 * 1024
 _BYTES, _MESSAGE, _ENUM = FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_ENUM
 _LONG = frozenset({FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64})
 _GO_TYPES = {
-    _BYTES: '[]uint8', _MESSAGE: 'map[string]json.RawMessage', _ENUM: 'int32', FieldDescriptor.TYPE_INT64: 'int64',
-    FieldDescriptor.TYPE_UINT64: 'uint64', FieldDescriptor.TYPE_BOOL: 'bool', FieldDescriptor.TYPE_STRING: 'string',
-}  # fmt: skip
+    _BYTES: '[]uint8',
+    _MESSAGE: 'map[string]json.RawMessage',
+    _ENUM: 'int32',
+    FieldDescriptor.TYPE_INT64: 'int64',
+    FieldDescriptor.TYPE_UINT64: 'uint64',
+    FieldDescriptor.TYPE_BOOL: 'bool',
+    FieldDescriptor.TYPE_STRING: 'string',
+}
 _PYTHON_TYPES = {FieldDescriptor.TYPE_BOOL: bool, FieldDescriptor.TYPE_STRING: str}
 _JSON_TYPES = {dict: 'object', list: 'array', str: 'string', bool: 'bool', type(None): 'null'}
 _INTEGER = re.compile(r'-?[0-9]{1,20}').fullmatch

@@ -44,9 +44,13 @@ def statusz(gates: Gates, started: datetime, now: datetime, others: Iterable[str
     """others: the component's other paths."""
     up_s, listed = max(0, int((now - started).total_seconds())), sorted([*others, *paths(gates)])
     fields = {
-        'startTime': format_time(started), 'uptimeSeconds': up_s, 'goVersion': f'python{platform.python_version()}',
-        'binaryVersion': gates.version, 'emulationVersion': gates.release, 'paths': listed,
-    }  # fmt: skip
+        'startTime': format_time(started),
+        'uptimeSeconds': up_s,
+        'goVersion': f'python{platform.python_version()}',
+        'binaryVersion': gates.version,
+        'emulationVersion': gates.release,
+        'paths': listed,
+    }
     lines = [
         f'Started: {started:%a %b %e %H:%M:%S UTC %Y}',
         f'Up: {up_s // 3600} hr {up_s // 60 % 60:02} min {up_s % 60:02} sec',

@@ -21,12 +21,22 @@ ERROR = '__error__'
 NAME_CHARS_MAX = 256
 """The longest name of a nested JSON key, which repeats the names of its parents."""
 _NAMES = {
-    'trace': 'trace trac trc', 'debug': 'debug debu dbg', 'info': 'info inf notice', 'warn': 'warn warning wrn',
-    'error': 'error erro err severe', 'critical': 'critical crit', 'fatal': 'fatal fata ftl panic pani emerg',
-}  # fmt: skip
+    'trace': 'trace trac trc',
+    'debug': 'debug debu dbg',
+    'info': 'info inf notice',
+    'warn': 'warn warning wrn',
+    'error': 'error erro err severe',
+    'critical': 'critical crit',
+    'fatal': 'fatal fata ftl panic pani emerg',
+}
 _VALUES = {
-    'trace': '10', 'debug': '20', 'info': 'i information 30', 'warn': 'w 40', 'error': 'e 50', 'fatal': 'f 60',
-}  # fmt: skip
+    'trace': '10',
+    'debug': '20',
+    'info': 'i information 30',
+    'warn': 'w 40',
+    'error': 'e 50',
+    'fatal': 'f 60',
+}
 """Further levels in a header or a field: the letters of klog, and the numbers of pino and bunyan."""
 _FIELD = r'(?:(?:": ?"|="?)(?=[a-z])|": ?(?=[1-6]0\b))([a-z]+|\d+)'
 FIELD_BYTES, WORD_BYTES = 1024, 128
@@ -41,9 +51,14 @@ def _inverted(names: dict[str, str]) -> dict[str, str]:
 
 
 RULE = {
-    'escapes': _ESCAPES, 'patterns': _PATTERNS, 'delimiters': _DELIMITERS, 'words': _inverted(_NAMES),
-    'values': _inverted(_NAMES) | _inverted(_VALUES), 'fieldChars': FIELD_BYTES, 'wordChars': WORD_BYTES,
-}  # fmt: skip
+    'escapes': _ESCAPES,
+    'patterns': _PATTERNS,
+    'delimiters': _DELIMITERS,
+    'words': _inverted(_NAMES),
+    'values': _inverted(_NAMES) | _inverted(_VALUES),
+    'fieldChars': FIELD_BYTES,
+    'wordChars': WORD_BYTES,
+}
 _ESCAPE, _KLOG, _LEVEL, _SEVERITY = (re.compile(pattern.encode()) for pattern in (_ESCAPES, *_PATTERNS))
 _WORDS = {word.encode(): level for word, level in _inverted(_NAMES).items()}
 _LEVELS = _WORDS | {word.encode(): level for word, level in _inverted(_VALUES).items()}

@@ -18,11 +18,18 @@ Vector = dict[Key, float]
 RANGE_FUNCTIONS = ('count_over_time', 'rate', 'bytes_over_time', 'bytes_rate')
 RANKINGS = ('topk', 'bottomk')
 AGGREGATIONS: Mapping[str, Callable[[list[float]], float]] = {
-    'sum': sum, 'min': min, 'max': max, 'count': len, 'avg': lambda values: sum(values) / len(values),
-}  # fmt: skip
+    'sum': sum,
+    'min': min,
+    'max': max,
+    'count': len,
+    'avg': lambda values: sum(values) / len(values),
+}
 ARITHMETIC: Mapping[str, Callable[[float, float], float]] = {
-    '+': operator.add, '-': operator.sub, '*': operator.mul, '/': lambda a, b: a / b if b else math.nan,
-}  # fmt: skip
+    '+': operator.add,
+    '-': operator.sub,
+    '*': operator.mul,
+    '/': lambda a, b: a / b if b else math.nan,
+}
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,8 +15,13 @@ from kcore.logql.values import regex
 FORMATTED_CHARS_MAX = 256 << 10
 """A query whose template yields a longer text gets 400."""
 COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {
-    '==': operator.eq, '!=': operator.ne, '>': operator.gt, '>=': operator.ge, '<': operator.lt, '<=': operator.le,
-}  # fmt: skip
+    '==': operator.eq,
+    '!=': operator.ne,
+    '>': operator.gt,
+    '>=': operator.ge,
+    '<': operator.lt,
+    '<=': operator.le,
+}
 _PLACEHOLDER = re.compile(r'\{\{ *(?:\.|(?=__line__))(\w+) *\}\}')
 
 Stage = Callable[[bytes, Labels], bytes | None]

@@ -54,10 +54,17 @@ KUBECTL = 'kubectl'
 
 _SERVER_METADATA = frozenset(
     (
-        'name', 'namespace', 'creationTimestamp', 'selfLink', 'uid', 'clusterName', 'generation', 'managedFields',
+        'name',
+        'namespace',
+        'creationTimestamp',
+        'selfLink',
+        'uid',
+        'clusterName',
+        'generation',
+        'managedFields',
         'resourceVersion',
     )
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,9 +213,15 @@ def _changes_elsewhere(
 
 
 def record_update(
-    live: Obj | None, new: Obj, schema: Node, who: Manager, now: datetime, *,
-    has_status: bool = True, endpoint: Endpoint = _PLAIN,
-) -> list[Obj]:  # fmt: skip
+    live: Obj | None,
+    new: Obj,
+    schema: Node,
+    who: Manager,
+    now: datetime,
+    *,
+    has_status: bool = True,
+    endpoint: Endpoint = _PLAIN,
+) -> list[Obj]:
     """managedFields after `who` turned `live` (None: nothing) into `new`; neither is changed.
 
     A live object without managers gets none until its first apply. A list item without its key ends all ownership.
@@ -270,9 +283,16 @@ def differ_only_in_time(new: Obj, old: Obj) -> bool:
 
 
 def apply(
-    live: Obj | None, config: Obj, schema: Node, who: Manager, now: datetime, *,
-    force: bool = False, has_status: bool = True, endpoint: Endpoint = _PLAIN,
-) -> Applied:  # fmt: skip
+    live: Obj | None,
+    config: Obj,
+    schema: Node,
+    who: Manager,
+    now: datetime,
+    *,
+    force: bool = False,
+    has_status: bool = True,
+    endpoint: Endpoint = _PLAIN,
+) -> Applied:
     """Server-side apply of `config` by `who`. Changes neither argument. Raises FieldsError: duplicate list items.
 
     The result's managedFields are up to date; they equal the live ones (time and all) when nothing changed.

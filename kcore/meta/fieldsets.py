@@ -196,8 +196,11 @@ def within(tree: Tree, branches: Obj) -> Tree:
     """The paths of `tree` that lead to or through the leaves of `branches`. There, `*` stands for any element."""
     if not tree or not branches:
         return tree
-    kept = {e: within(below, branches[e if e in branches else '*']) for e, below in tree.items()
-            if e in branches or '*' in branches}  # fmt: skip
+    kept = {
+        e: within(below, branches[e if e in branches else '*'])
+        for e, below in tree.items()
+        if e in branches or '*' in branches
+    }
     return _tree(kept, member=_SELF in tree)
 
 

@@ -21,10 +21,16 @@ _AMOUNT = re.compile(r'(?<![0-9])([0-9]{1,18})[ \t\n\f\r]*+([A-Za-zµ]++)')
 _UNITS = {
     re.compile(words, re.IGNORECASE): unit
     for words, unit in (
-        ('ns|nano.*', (1, 'ns')), ('us|µs|micro.*', (1, 'us')), ('ms|milli.*', (1, 'ms')), ('s|sec.*', (1, 's')),
-        ('m|min.*', (1, 'm')), ('h|hr|hour.*', (1, 'h')), ('d|day.*', (24, 'h')), ('w|wk|week.*', (168, 'h')),
+        ('ns|nano.*', (1, 'ns')),
+        ('us|µs|micro.*', (1, 'us')),
+        ('ms|milli.*', (1, 'ms')),
+        ('s|sec.*', (1, 's')),
+        ('m|min.*', (1, 'm')),
+        ('h|hr|hour.*', (1, 'h')),
+        ('d|day.*', (24, 'h')),
+        ('w|wk|week.*', (168, 'h')),
     )
-}  # fmt: skip
+}
 _LETTER = r'a-zA-Z0-9\p{S}\p{L}'
 _HOSTNAME = rf'[{_LETTER}]-?[{_LETTER}]{{0,62}}|(?:[{_LETTER}](?:[{_LETTER}-]{{0,61}}[{_LETTER}])?\.)+\p{{L}}{{2,63}}'
 _ATOM = r'[^\x00-\x20\x7f()<>\[\]:;@\\,."]+'

@@ -139,6 +139,9 @@ def are_entries(entries: Any) -> bool:
 
 def _is_entry(entry: Any) -> bool:
     return (
-        isinstance(entry, dict) and entry.get('operation') in {'Apply', 'Update'} and bool(entry.get('apiVersion'))
-        and entry.get('fieldsType') == 'FieldsV1' and is_set(entry.get('fieldsV1') or {})
-    )  # fmt: skip
+        isinstance(entry, dict)
+        and entry.get('operation') in {'Apply', 'Update'}
+        and bool(entry.get('apiVersion'))
+        and entry.get('fieldsType') == 'FieldsV1'
+        and is_set(entry.get('fieldsV1') or {})
+    )

@@ -165,8 +165,10 @@ def label_key(value: str) -> Complaints:
     """A qualified name: `name` or `prefix.example.com/name`."""
     prefix, slash, name = value.rpartition('/')
     if '/' in prefix:
-        return (f"a qualified name {_QUALIFIED_ERROR} with an optional DNS subdomain prefix and '/' "
-                "(e.g. 'example.com/MyName')",)  # fmt: skip
+        return (
+            f"a qualified name {_QUALIFIED_ERROR} with an optional DNS subdomain prefix and '/' "
+            "(e.g. 'example.com/MyName')",
+        )
     found: list[str] = []
     if slash:
         found += [f'prefix part {EMPTY}'] if not prefix else [f'prefix part {text}' for text in dns_subdomain(prefix)]

@@ -10,16 +10,25 @@ from collections.abc import Iterator
 from kcore.meta.objects import Obj
 
 SECRET_FIELDS = {
-    'cephfs': 'secretRef', 'cinder': 'secretRef', 'flexVolume': 'secretRef', 'iscsi': 'secretRef', 'rbd': 'secretRef',
-    'scaleIO': 'secretRef', 'storageos': 'secretRef', 'csi': 'nodePublishSecretRef',
-}  # fmt: skip
+    'cephfs': 'secretRef',
+    'cinder': 'secretRef',
+    'flexVolume': 'secretRef',
+    'iscsi': 'secretRef',
+    'rbd': 'secretRef',
+    'scaleIO': 'secretRef',
+    'storageos': 'secretRef',
+    'csi': 'nodePublishSecretRef',
+}
 """Volumes that name a Secret, and in which field."""
 _NEEDED = {
-    'csi': 'csidrivers (via CSI volumes)', 'glusterfs': 'endpoints (via glusterFS volumes)',
-    'persistentVolumeClaim': 'persistentvolumeclaims', 'ephemeral': 'persistentvolumeclaims (via ephemeral volumes)',
-    'serviceAccountToken': 'serviceaccounts (via projected volumes)', 'clusterTrustBundle': 'clustertrustbundles',
+    'csi': 'csidrivers (via CSI volumes)',
+    'glusterfs': 'endpoints (via glusterFS volumes)',
+    'persistentVolumeClaim': 'persistentvolumeclaims',
+    'ephemeral': 'persistentvolumeclaims (via ephemeral volumes)',
+    'serviceAccountToken': 'serviceaccounts (via projected volumes)',
+    'clusterTrustBundle': 'clustertrustbundles',
     'podCertificate': 'podcertificates',
-}  # fmt: skip
+}
 
 
 def named_in(spec: Obj, pod: str) -> set[tuple[str, str]]:

@@ -10,9 +10,21 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 NodeType = Literal[
-    'object', 'map', 'array', 'string', 'int32', 'int64', 'number', 'boolean',
-    'quantity', 'int-or-string', 'time', 'micro-time', 'bytes', 'any',
-]  # fmt: skip
+    'object',
+    'map',
+    'array',
+    'string',
+    'int32',
+    'int64',
+    'number',
+    'boolean',
+    'quantity',
+    'int-or-string',
+    'time',
+    'micro-time',
+    'bytes',
+    'any',
+]
 """`object` has known fields, `map` has any key and one value type; `any` is arbitrary JSON."""
 
 

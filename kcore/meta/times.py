@@ -16,8 +16,15 @@ _RFC3339 = re.compile(
 )
 _PART = re.compile(r'([0-9]*+)(?:\.([0-9]*+))?([^0-9.]*+)')
 UNITS = {
-    'ns': 1, 'us': 10**3, 'µs': 10**3, 'μs': 10**3, 'ms': 10**6, 's': 10**9, 'm': 60 * 10**9, 'h': 3600 * 10**9,
-}  # fmt: skip
+    'ns': 1,
+    'us': 10**3,
+    'µs': 10**3,
+    'μs': 10**3,
+    'ms': 10**6,
+    's': 10**9,
+    'm': 60 * 10**9,
+    'h': 3600 * 10**9,
+}
 """The units of Go's durations, in nanoseconds."""
 UNITS_WITH_DAYS = UNITS | {'d': 24 * UNITS['h']}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

@@ -44,9 +44,15 @@ class Route:
         self._session, self._connector, self._clock, self._server = session, session.connector, clock, server
         self._loop = asyncio.get_running_loop()
         self._model = session._request_class(
-            'GET', _parse(server), headers=session.headers, loop=self._loop, session=session, ssl=tls or True,
-            server_hostname=server_name or None, proxy=_parse(proxy) if proxy else None,
-        )  # fmt: skip
+            'GET',
+            _parse(server),
+            headers=session.headers,
+            loop=self._loop,
+            session=session,
+            ssl=tls or True,
+            server_hostname=server_name or None,
+            proxy=_parse(proxy) if proxy else None,
+        )
         """Selects the connections, and holds the headers that all requests have."""
         self._is_absolute = bool(proxy) and not self._model.is_ssl()
 
@@ -93,9 +99,12 @@ class Route:
         protocol = connection.protocol
         assert protocol is not None
         protocol.set_response_params(
-            skip_payload=method == 'HEAD', read_until_eof=True,
-            max_line_size=HEAD_BYTES_MAX, max_field_size=HEAD_BYTES_MAX, max_headers=HEADERS_MAX,
-        )  # fmt: skip
+            skip_payload=method == 'HEAD',
+            read_until_eof=True,
+            max_line_size=HEAD_BYTES_MAX,
+            max_field_size=HEAD_BYTES_MAX,
+            max_headers=HEADERS_MAX,
+        )
         writer = StreamWriter(protocol, self._loop)
         target = url.with_user(None).with_fragment(None) if self._is_absolute else url.raw_path_qs
         await writer.write_headers(f'{method} {target} HTTP/1.1', headers)
@@ -103,10 +112,17 @@ class Route:
             await writer.write(body, drain=False)  # a server may answer before it has read all
         writer.set_eof()
         response = aiohttp.ClientResponse(
-            method, url, writer=None, continue100=None, timer=TimerNoop(), traces=[], loop=self._loop,
+            method,
+            url,
+            writer=None,
+            continue100=None,
+            timer=TimerNoop(),
+            traces=[],
+            loop=self._loop,
             request_info=aiohttp.RequestInfo(url, method, CIMultiDictProxy(headers), url),
-            session=self._session, stream_writer=writer,
-        )  # fmt: skip
+            session=self._session,
+            stream_writer=writer,
+        )
         try:
             return await response.start(connection)
         except BaseException:

@@ -53,8 +53,13 @@ TOKEN_FILE = click.option(
 @TOKEN
 @TOKEN_FILE
 @click.option('--name', type=NOT_EMPTY, help="Name of the node; default: the machine's.")
-@click.option('--data-dir', type=DIRECTORY, default=AGENT_DATA,
-              show_default=True, help='Where the node keeps its credentials and pods.')  # fmt: skip
+@click.option(
+    '--data-dir',
+    type=DIRECTORY,
+    default=AGENT_DATA,
+    show_default=True,
+    help='Where the node keeps its credentials and pods.',
+)
 @click.option(
     '--listen', '--address', default='', help='HOST[:PORT] of the kubelet API; the host is the address of the node.'
 )
@@ -95,9 +100,17 @@ command.add_command(install)
 
 
 def _run_machine(
-    urls: tuple[str, ...], token: Callable[[], str], data_dir: Path, env: Env, *,
-    name: str | None, listen: str, labels: str, cluster_dns: str, **more: Any,
-) -> None:  # fmt: skip
+    urls: tuple[str, ...],
+    token: Callable[[], str],
+    data_dir: Path,
+    env: Env,
+    *,
+    name: str | None,
+    listen: str,
+    labels: str,
+    cluster_dns: str,
+    **more: Any,
+) -> None:
     """Run as an agent in a cluster of `kctl server`, whose roster also gives the address of the name server."""
     with imports.quickly():
         from kubeling.cluster.machines import launch  # noqa: PLC0415
@@ -111,11 +124,24 @@ def _run_machine(
 
 
 def _run_node(
-    urls: tuple[str, ...], found: Discovery | None, data_dir: Path, env: Env, *,
-    name: str | None, listen: str, labels: str, taints: tuple[str, ...] | None, cluster_dns: str,
-    pod_network: str | None, pod_range: str | None, service_range: str | None, published: tuple[str, ...] | None,
-    mounts: tuple[str, ...] | None, devices: tuple[str, ...] | None, **images: Any,
-) -> int:  # fmt: skip
+    urls: tuple[str, ...],
+    found: Discovery | None,
+    data_dir: Path,
+    env: Env,
+    *,
+    name: str | None,
+    listen: str,
+    labels: str,
+    taints: tuple[str, ...] | None,
+    cluster_dns: str,
+    pod_network: str | None,
+    pod_range: str | None,
+    service_range: str | None,
+    published: tuple[str, ...] | None,
+    mounts: tuple[str, ...] | None,
+    devices: tuple[str, ...] | None,
+    **images: Any,
+) -> int:
     """Run a node agent alone, in any other cluster. found: None if the node has its credentials."""
     with imports.quickly():
         from kcore import process  # noqa: PLC0415
@@ -134,14 +160,32 @@ def _run_node(
     print(f'node {name} at {where}; Ctrl-C stops it, its pods go on', file=sys.stderr, flush=True)
     certificate, key = credentials.pair('serving')
     config = NodeConfig.load(
-        ['--name', name, '--kubeconfig', str(credentials.kubeconfig), '--data-dir', str(data_dir), '--listen', where,
-         '--tls-cert', str(certificate), '--tls-key', str(key), '--client-ca', str(credentials.authority),
-         '--labels', labels, '--register-with-taints', ','.join(taints or ()),
-         *(['--devices', ','.join(devices)] if devices else []),
-         *names(cluster_dns, where), *image_flags(data_dir, env, **images),
-         *(f'--{flag}={value}' for flag, value in network.node_flags(own).items())],
+        [
+            '--name',
+            name,
+            '--kubeconfig',
+            str(credentials.kubeconfig),
+            '--data-dir',
+            str(data_dir),
+            '--listen',
+            where,
+            '--tls-cert',
+            str(certificate),
+            '--tls-key',
+            str(key),
+            '--client-ca',
+            str(credentials.authority),
+            '--labels',
+            labels,
+            '--register-with-taints',
+            ','.join(taints or ()),
+            *(['--devices', ','.join(devices)] if devices else []),
+            *names(cluster_dns, where),
+            *image_flags(data_dir, env, **images),
+            *(f'--{flag}={value}' for flag, value in network.node_flags(own).items()),
+        ],
         prog='kctl agent',
-    )  # fmt: skip
+    )
     return process.main('knode', agent.joined(credentials), config)
 
 
@@ -153,9 +197,13 @@ def names(cluster_dns: str, where: str) -> list[str]:
 
 
 def image_flags(
-    data_dir: Path, env: Env, *, image_sources: str | None, registry_mirrors: tuple[str, ...] | None,
+    data_dir: Path,
+    env: Env,
+    *,
+    image_sources: str | None,
+    registry_mirrors: tuple[str, ...] | None,
     insecure_registries: tuple[str, ...] | None,
-) -> list[str]:  # fmt: skip
+) -> list[str]:
     """The node's image flags.
 
     It keeps its sources; one that has run without them is from release 0.1. Raises CommandError.

@@ -67,9 +67,12 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
 )
 @click.option('--nodes', type=click.IntRange(1, NODES_MAX), help='Node agents of a local cluster. Default: as before.')
 @click.option(
-    '--leave', multiple=True, type=NOT_EMPTY, metavar='NAME',
+    '--leave',
+    multiple=True,
+    type=NOT_EMPTY,
+    metavar='NAME',
     help='A machine, volume or NAMESPACE/CLAIM whose data stay as and where they are; may be repeated.',
-)  # fmt: skip
+)
 @click.option('--volumes/--no-volumes', default=True, help='Whether the data of volumes and snapshots are restored.')
 @click.option('--check', is_flag=True, help='Only verify the file and list what it holds.')
 @click.option('--force', is_flag=True, help='Replace the stopped cluster in the data directory.')

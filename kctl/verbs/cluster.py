@@ -156,9 +156,15 @@ def restart(data_dir: Path, **options: Any) -> None:
 
 
 def _start(
-    data_dir: Path, *, restart: bool, example: str | None, with_parent: bool, merge_kubeconfig: bool,
-    origin: Origin | None = None, **wishes: Any,
-) -> None:  # fmt: skip
+    data_dir: Path,
+    *,
+    restart: bool,
+    example: str | None,
+    with_parent: bool,
+    merge_kubeconfig: bool,
+    origin: Origin | None = None,
+    **wishes: Any,
+) -> None:
     with imports.quickly():
         from kcore import linux  # noqa: PLC0415
         from kubeling.cluster.directory import clusters, hints, lock  # noqa: PLC0415

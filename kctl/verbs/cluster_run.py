@@ -26,9 +26,12 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 @click.option('--nodes', type=int, default=2, show_default=True, help='Number of nodes.')
 @click.option('--stores', type=int, default=1, show_default=True, help='Number of store members.')
 @click.option(
-    '--pods', type=click.Choice(['process', 'simulated']), default='process' if LINUX else 'simulated',
-    show_default=True, help='Simulated pods become ready without an image or a process.',
-)  # fmt: skip
+    '--pods',
+    type=click.Choice(['process', 'simulated']),
+    default='process' if LINUX else 'simulated',
+    show_default=True,
+    help='Simulated pods become ready without an image or a process.',
+)
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
 @SINGLE_PROCESS
 @from_options

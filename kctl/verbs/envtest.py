@@ -21,9 +21,13 @@ from kubeling.cluster.compat.envtest import assets, switches
 
 @click.command('envtest', cls=Verb)
 @click.option(
-    '--with', 'parts', metavar='PARTS', multiple=True, callback=flags.listed,
+    '--with',
+    'parts',
+    metavar='PARTS',
+    multiple=True,
+    callback=flags.listed,
     help='gc: collect garbage and delete namespaces. controllers: run all. pods: also schedule and simulate pods.',
-)  # fmt: skip
+)
 @click.option('--kubernetes-version', metavar='1.NN', help='The release to serve. Default: that of the project.')
 @click.option('--dir', 'folder', type=DIRECTORY, help='Where to write the programs. Default: ~/.cache/kubeling.')
 def command(parts: tuple[str, ...], kubernetes_version: str | None, folder: Path | None) -> None:

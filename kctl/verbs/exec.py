@@ -85,10 +85,14 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
     async with http.session(Env.real(), headers=session.http.headers, raise_for_status=_check_upgrade) as web:
         try:
             connection = web.ws_connect(
-                server + path, params=params, protocols=PROTOCOLS, ssl=config.ssl_context() or True,
-                max_msg_size=0, proxy=proxy_for(server, config.proxy) or None,
+                server + path,
+                params=params,
+                protocols=PROTOCOLS,
+                ssl=config.ssl_context() or True,
+                max_msg_size=0,
+                proxy=proxy_for(server, config.proxy) or None,
                 server_hostname=config.server_name or None,
-            )  # fmt: skip
+            )
             async with connection as ws:
                 with _raw_terminal(options['tty'] and options['stdin']):
                     return await _talk(ws, options)

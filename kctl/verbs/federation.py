@@ -37,9 +37,15 @@ def command() -> None:
 @click.option('--label', 'pairs', multiple=True, metavar='KEY=VALUE', help='A label for policies to select.')
 @click.option('--timeout', default='30s', show_default=True, help='How long to wait for the member to be ready.')
 def join(
-    session: Session, member: str, *, name: str | None, member_kubeconfig: str | None, servers: Sequence[str],
-    pairs: Sequence[str], timeout: str,
-) -> None:  # fmt: skip
+    session: Session,
+    member: str,
+    *,
+    name: str | None,
+    member_kubeconfig: str | None,
+    servers: Sequence[str],
+    pairs: Sequence[str],
+    timeout: str,
+) -> None:
     """Make the cluster of CONTEXT a member. The hub gets full rights in it."""
     with imports.quickly():
         from kubeling.cluster.federation import joining  # noqa: PLC0415

@@ -68,10 +68,12 @@ def diff(session: Session, args: tuple[str, ...], **options: Any) -> None:
     targets = choose(session, {'args': args}, bare=True) if args else []
     names = [t.known.resource.qualified + (f'/{t.name}' if isinstance(t, Target) else '') for t in targets]
     params = {
-        'from': moment(options['start']), 'to': moment(options['end']), 'status': str(options['status']).lower(),
+        'from': moment(options['start']),
+        'to': moment(options['end']),
+        'status': str(options['status']).lower(),
         'namespace': '' if options['all_namespaces'] else session.namespace,
         'resources': ','.join(names),
-    }  # fmt: skip
+    }
     answer = ask(session, 'diff', params)
     show(answer, options['output'], _item_lines(answer['items'], namespaces=options['all_namespaces']))
     if not answer['items']:

@@ -204,9 +204,12 @@ def _load(platforms: Sequence[ArchivedImage], node: Node, report: Callable[[str]
     missing = node.http.call('POST', f'{node.path}/missing', body=image.config_text)['missing']
     layers = [layer for index, layer in enumerate(image.layers) if index in missing]
     upload = {
-        'config': image.config_text.decode(), 'names': image.names, 'digest': image.digest,
-        'sizes': [layer.size for layer in image.layers], 'sent': missing,
-    }  # fmt: skip
+        'config': image.config_text.decode(),
+        'names': image.names,
+        'digest': image.digest,
+        'sizes': [layer.size for layer in image.layers],
+        'sent': missing,
+    }
     header, progress = json.dumps(upload).encode(), _Progress(f'{node.name}: {image.names[0]}')
 
     def body() -> Iterator[bytes]:

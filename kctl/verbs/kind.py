@@ -59,9 +59,12 @@ EVERYWHERE: Callable[[Any], Any] = flags.together(
     click.option('-v', '--verbosity', type=int, hidden=True, expose_value=False),
 )
 NAME = click.option(
-    '-n', '--name', default='', callback=lambda _c, _o, name: name or os.environ.get(NAME_VARIABLE) or DEFAULT_NAME,
+    '-n',
+    '--name',
+    default='',
+    callback=lambda _c, _o, name: name or os.environ.get(NAME_VARIABLE) or DEFAULT_NAME,
     help=f"The cluster's name. Default: ${NAME_VARIABLE}, or {DEFAULT_NAME}.",
-)  # fmt: skip
+)
 KUBECONFIG = click.option(
     '--kubeconfig', 'file', metavar='FILE', default='', help='The file to change. Default: $KUBECONFIG, ~/.kube/config.'
 )

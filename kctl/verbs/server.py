@@ -103,9 +103,14 @@ def command(
     given['tls_sans'] = given['tls_sans'] or None
     wish = take_wish(given)
     start = launch.Start(
-        data=data_dir.resolve(), server=True, options=Options(**given), urls=urls, recover=recover,
-        token=lambda: join_token(token, token_file, env), wish=wish,
-    )  # fmt: skip
+        data=data_dir.resolve(),
+        server=True,
+        options=Options(**given),
+        urls=urls,
+        recover=recover,
+        token=lambda: join_token(token, token_file, env),
+        wish=wish,
+    )
     return launch.run(start, env)
 
 

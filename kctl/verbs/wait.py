@@ -30,9 +30,12 @@ WEEK_S = 7 * 24 * 3600.0
 @flags.ALL
 @flags.ALL_NAMESPACES
 @click.option(
-    '--for', 'what', multiple=True, required=True,
+    '--for',
+    'what',
+    multiple=True,
+    required=True,
     help='delete, create, condition=NAME[=VALUE], jsonpath={PATH}[=VALUE]; may be repeated.',
-)  # fmt: skip
+)
 @click.option('--timeout', default='30s', help='For all objects together. 0: look once; negative: a week.')
 @writing.OUTPUT
 def command(session: Session, what: tuple[str, ...], **options: Any) -> None:

@@ -28,9 +28,11 @@ class Frontend:
     def __init__(self, plan: Plan, cause: Obj, metadata: Obj, ports: Iterable[int], **spec: str | None) -> None:
         numbered = [{'name': f'port-{n}', 'port': n, 'protocol': 'TCP', 'targetPort': n} for n in sorted(ports)]
         wanted = {
-            'apiVersion': 'v1', 'kind': 'Service', 'metadata': merge_patch(metadata, {'labels': LABELS}),
+            'apiVersion': 'v1',
+            'kind': 'Service',
+            'metadata': merge_patch(metadata, {'labels': LABELS}),
             'spec': {'type': 'LoadBalancer', 'allocateLoadBalancerNodePorts': False, 'ports': numbered, **spec},
-        }  # fmt: skip
+        }
         self._plan, key = plan, key_of(wanted)
         self._service = found = plan.get(SERVICES, key) or {}
         self.refusal = ''

@@ -121,9 +121,11 @@ class Listener:
             programmed = Verdict(False, 'Invalid', self.accepted.message or self.resolved.message)
         conflicted = self.accepted.reason.endswith('Conflict')
         verdicts = {
-            'Accepted': self.accepted, 'ResolvedRefs': self.resolved, 'Programmed': programmed,
+            'Accepted': self.accepted,
+            'ResolvedRefs': self.resolved,
+            'Programmed': programmed,
             'Conflicted': self.accepted._replace(holds=True) if conflicted else Verdict(False, 'NoConflicts'),
-        }  # fmt: skip
+        }
         old = {one['name']: one.get('conditions') for one in status_of(self._gateway).get('listeners') or ()}
         return {
             'name': self.spec['name'],
@@ -210,6 +212,9 @@ def _service_metadata(gateway: Obj) -> Obj:
     if not re.fullmatch(r'[a-z][a-z0-9-]{0,53}', name):
         name = f'gateway-{hashlib.sha256(name.encode()).hexdigest()[:16]}'
     return {
-        **extra, 'labels': labels, 'name': f'{name}-kubeling', 'namespace': namespace_of(gateway),
+        **extra,
+        'labels': labels,
+        'name': f'{name}-kubeling',
+        'namespace': namespace_of(gateway),
         'ownerReferences': [owner_ref(gateway, GATEWAYS)],
-    }  # fmt: skip
+    }

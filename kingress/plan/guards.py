@@ -19,10 +19,16 @@ _PROTECTS = re.compile(
 ).search
 """Words for a log-in, raw configuration, a list of clients, a firewall, a check of certificates, or another
 controller's objects, which may hold any of these. A false alarm costs a 503 and an event; a miss opens a backend."""
-_INERT = frozenset({
-    'auth-realm', 'enable-global-auth', 'limit-allowlist', 'limit-whitelist', 'modsecurity-transaction-id',
-    'proxy-ssl-verify-depth',
-})  # fmt: skip
+_INERT = frozenset(
+    {
+        'auth-realm',
+        'enable-global-auth',
+        'limit-allowlist',
+        'limit-whitelist',
+        'modsecurity-transaction-id',
+        'proxy-ssl-verify-depth',
+    }
+)
 """Annotations whose name has a protective word, but which restrict nothing by themselves."""
 
 

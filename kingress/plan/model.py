@@ -34,9 +34,13 @@ SLICE_S = 0.005
 WARNINGS_MAX = 10
 """Most warnings about one object with one reason."""
 WIRES = {
-    'http': Wire(), 'https': Wire(tls=True), 'grpc': Wire(http2=True), 'grpcs': Wire(http2=True, tls=True),
-    'kubernetes.io/h2c': Wire(http2=True), 'kubernetes.io/wss': Wire(tls=True),
-}  # fmt: skip
+    'http': Wire(),
+    'https': Wire(tls=True),
+    'grpc': Wire(http2=True),
+    'grpcs': Wire(http2=True, tls=True),
+    'kubernetes.io/h2c': Wire(http2=True),
+    'kubernetes.io/wss': Wire(tls=True),
+}
 """The backend protocols, by a port's appProtocol or by the annotation backend-protocol."""
 _SERVICE_NAME = re.compile(rf'([^.]+)\.([^.]+)\.svc(?:\.{re.escape(DOMAIN)}\.?)?')
 

@@ -107,9 +107,10 @@ class Rules:
         if needs_prefix and kind != 'prefix':
             self._mistakes.append('ReplacePrefixMatch needs a match of type PathPrefix')
         rule = replace(
-            self._invalid_rule if self._mistakes else built, prefix=path if isinstance(path, bytes) else b'',
+            self._invalid_rule if self._mistakes else built,
+            prefix=path if isinstance(path, bytes) else b'',
             conditions=tuple(condition for group in groups for condition in group),
-        )  # fmt: skip
+        )
         self.entries.append(Entry(kind, path, tuple(map(len, groups)), rule))
 
     def _matcher(self, expression: str) -> Matcher | None:

@@ -36,9 +36,11 @@ class BackendStream(Passage):
     def begin(self, request: Request) -> None:
         self._method = request.method
         fields = [
-            (b':method', request.method), (b':scheme', self._scheme), (b':path', request.target),
+            (b':method', request.method),
+            (b':scheme', self._scheme),
+            (b':path', request.target),
             (b':authority', request.authority or b'localhost'),
-        ]  # fmt: skip
+        ]
         if request.wants_trailers:
             fields.append((b'te', b'trailers'))
         self._begin(fields, request)

@@ -66,10 +66,16 @@ class _Greeter(asyncio.Protocol):
             return
         tls, client = transport.get_extra_info('ssl_object'), self._client.encode()
         scheme = b'https' if tls else b'http'
-        forwarded = lines_of([
-            (b'X-Forwarded-For', client), (b'X-Real-IP', client), (b'X-Forwarded-Port', b'%d' % self._port),
-            (b'X-Forwarded-Proto', scheme), (b'X-Forwarded-Scheme', scheme), (b'X-Scheme', scheme),
-        ])  # fmt: skip
+        forwarded = lines_of(
+            [
+                (b'X-Forwarded-For', client),
+                (b'X-Real-IP', client),
+                (b'X-Forwarded-Port', b'%d' % self._port),
+                (b'X-Forwarded-Proto', scheme),
+                (b'X-Forwarded-Scheme', scheme),
+                (b'X-Scheme', scheme),
+            ]
+        )
         session = Session(self._door, self._client, bool(tls), _server_names.pop(tls, b'') if tls else b'', forwarded)
         connection = (Http2Client if self._first.startswith(PREFACE) else Http1Client)(session, transport)
         self._door.connections.discard(self)

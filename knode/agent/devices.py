@@ -26,18 +26,29 @@ CHECK_S = 10.0
 
 class DeclaredDevices:
     def __init__(
-        self, config: NodeConfig, client: Client, *, node: Informer, claims: Claims,
-        workers: Workers, warn: Callable[[str, str], None], has_files: bool,
-    ) -> None:  # fmt: skip
+        self,
+        config: NodeConfig,
+        client: Client,
+        *,
+        node: Informer,
+        claims: Claims,
+        workers: Workers,
+        warn: Callable[[str, str], None],
+        has_files: bool,
+    ) -> None:
         """has_files: false for a simulated machine, on which every path exists. Raises BadSetting."""
         groups = load(config.devices, client.env)
         claims.declared = {id_of(one.driver, one.pool, one.name): one for one in devices_of(groups, config.name)}
         self._name, self._node, self._claims, self._workers = config.name, node, claims, workers
         self._has_files = has_files and any(device.files for device in claims.declared.values())
         self._publisher = Publisher(
-            client, groups, node, label=LABEL, field_selector=f'spec.nodeName={config.name}',
+            client,
+            groups,
+            node,
+            label=LABEL,
+            field_selector=f'spec.nodeName={config.name}',
             warn=lambda text: warn('DevicesNotPublished', text),
-        )  # fmt: skip
+        )
         self._changed = asyncio.Event()
         node.on_change(lambda _old, _new: self._changed.set())
 

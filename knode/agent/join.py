@@ -124,14 +124,13 @@ class Credentials:
         certificate, key = self.pair('client')
         shared = {'certificate-authority': str(self.authority), 'extensions': extensions(servers)}
         document = {
-            'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'node',
-            'clusters': [
-                {'name': n, 'cluster': {'server': s, **shared}}
-                for n, s in zip(names, servers, strict=True)
-            ],
+            'apiVersion': 'v1',
+            'kind': 'Config',
+            'current-context': 'node',
+            'clusters': [{'name': n, 'cluster': {'server': s, **shared}} for n, s in zip(names, servers, strict=True)],
             'contexts': [{'name': 'node', 'context': {'cluster': names[0], 'user': 'node'}}],
             'users': [{'name': 'node', 'user': {'client-certificate': str(certificate), 'client-key': str(key)}}],
-        }  # fmt: skip
+        }
         self._env.disk.replace(self.kubeconfig, yaml.safe_dump(document, sort_keys=False).encode())
 
     async def keep(self) -> NoReturn:

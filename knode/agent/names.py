@@ -40,9 +40,18 @@ KEY = f'{NAMESPACE}/{SERVICE}'
 
 class NameService:
     def __init__(
-        self, config: NodeConfig, client: Client, known: Known, *, services: Informer, slices: Informer,
-        networks: PodNetworks | None, listeners: Listeners, registry: CollectorRegistry, nodes: Informer | None,
-    ) -> None:  # fmt: skip
+        self,
+        config: NodeConfig,
+        client: Client,
+        known: Known,
+        *,
+        services: Informer,
+        slices: Informer,
+        networks: PodNetworks | None,
+        listeners: Listeners,
+        registry: CollectorRegistry,
+        nodes: Informer | None,
+    ) -> None:
         """services, slices, nodes: mirrors of `known`. networks: the pods' own networks; None if no pod has one."""
         self._config, self._env, self._networks, self._listeners = config, client.env, networks, listeners
         watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)

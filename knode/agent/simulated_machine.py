@@ -30,9 +30,15 @@ from knode.runtime.scripts import Program, program_of
 from knode.runtime.simulated import SavedPod, SimulatedDriver
 
 SETTINGS: Mapping[str, Any] = {
-    'cpu': '16', 'memory': '64Gi', 'proxy_mode': 'none', 'memory_dir': '', 'log_store_size': '0',
-    'image_gc_high_threshold': 100, 'image_sources': ('catalogue',), 'labels': {STORE: SIMULATED},
-}  # fmt: skip
+    'cpu': '16',
+    'memory': '64Gi',
+    'proxy_mode': 'none',
+    'memory_dir': '',
+    'log_store_size': '0',
+    'image_gc_high_threshold': 100,
+    'image_sources': ('catalogue',),
+    'labels': {STORE: SIMULATED},
+}
 """The `NodeConfig` settings of a simulated machine."""
 
 
@@ -69,11 +75,14 @@ class SimulatedMachine:
         config = self._config
         machine = simulated_machine(config.name, config.cpu, config.memory, config.pods, self._boots)
         return Platform(
-            machine, dict.fromkeys((DEFAULT, self._driver.name), self._driver),
-            _Images(self._env, config.data_dir / 'images', self._programs), self._checkpoints, _idle_host,
+            machine,
+            dict.fromkeys((DEFAULT, self._driver.name), self._driver),
+            _Images(self._env, config.data_dir / 'images', self._programs),
+            self._checkpoints,
+            _idle_host,
             lambda: Level(0 if self.disk_full else SIMULATED_DISK_BYTES, SIMULATED_DISK_BYTES),
             config.data_dir / 'root',
-        )  # fmt: skip
+        )
 
 
 def _idle_host(clock: Clock) -> tuple[Reading, Reading]:

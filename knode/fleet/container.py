@@ -123,10 +123,16 @@ class Container:
             if state := get_path(known, path):
                 key = (state.get('containerID') or known.get('containerID', '')).rpartition('/')[2]
                 record = Record(
-                    key, known['name'], restarts, started_ns=_ns(state.get('startedAt')),
-                    finished_ns=_ns(state.get('finishedAt')), exit_code=state.get('exitCode', 0),
-                    reason=state.get('reason', ''), message=state.get('message', ''), facts=facts,
-                )  # fmt: skip
+                    key,
+                    known['name'],
+                    restarts,
+                    started_ns=_ns(state.get('startedAt')),
+                    finished_ns=_ns(state.get('finishedAt')),
+                    exit_code=state.get('exitCode', 0),
+                    reason=state.get('reason', ''),
+                    message=state.get('message', ''),
+                    facts=facts,
+                )
                 self._begin(record)
         self._passed_startup |= bool(known.get('started'))
 

@@ -138,10 +138,15 @@ class Life:
         records = {name: container.records() for name, container in self._containers.items()}
         running = {rs[-1].id: self._containers[name] for name, rs in records.items() if rs and rs[-1].running}
         view = View(
-            self.pod, records, now, self._sandbox, deletion_grace_s(self.pod), self._verdict,
+            self.pod,
+            records,
+            now,
+            self._sandbox,
+            deletion_grace_s(self.pod),
+            self._verdict,
             checks={key: container.checks(now) for key, container in running.items()},
             hooked=frozenset(key for key, container in running.items() if container.in_post_start(now)),
-        )  # fmt: skip
+        )
         if sizes.is_resizing(view):
             used = {r.name: self._containers[r.name].memory_bytes for r in view.running()}
             view = replace(view, resize_error=sizes.below_usage(sizes.lowered_limits(view.spec, view.running()), used))

@@ -41,9 +41,11 @@ class GcPolicy:
     @classmethod
     def of(cls, config: NodeConfig) -> GcPolicy:
         return cls(
-            config.image_gc_high_threshold, config.image_gc_low_threshold, config.minimum_image_ttl_s,
+            config.image_gc_high_threshold,
+            config.image_gc_low_threshold,
+            config.minimum_image_ttl_s,
             config.maximum_image_ttl_s,
-        )  # fmt: skip
+        )
 
 
 def excess(available: int, capacity: int, policy: GcPolicy) -> int:

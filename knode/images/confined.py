@@ -20,8 +20,12 @@ WORK = '/work'
 _SYSTEM = (
     *(f'{top}/{name}' for top in ('', '/usr') for name in ('bin', 'sbin', 'lib', 'lib64', 'libexec')),
     *(f'/usr/share/{name}' for name in ('ca-certificates', 'perl', 'perl5', 'terminfo', 'zoneinfo')),
-    '/etc/alternatives', '/etc/ld.so.cache', '/etc/pki/ca-trust/extracted', '/etc/pki/tls/certs', '/etc/ssl/certs',
-)  # fmt: skip
+    '/etc/alternatives',
+    '/etc/ld.so.cache',
+    '/etc/pki/ca-trust/extracted',
+    '/etc/pki/tls/certs',
+    '/etc/ssl/certs',
+)
 """The machine's directories that a stand-in sees. Not all of /usr/share, where pods need to create mount points."""
 _FILES = {
     'etc/passwd': b'root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n',
@@ -47,9 +51,15 @@ def confined(image: Image, layer: Path, disk: Disk) -> Image:
         tuple(PYTHON if a == sys.executable else a for a in argv) for argv in (image.entrypoint, image.cmd)
     )
     return replace(
-        image, entrypoint=entrypoint, cmd=cmd, layers=(str(layer),), borrowed=tuple(installed()), cwd=WORK,
-        volumes=(WORK,), user=_USERS.get(image.id, ''),
-    )  # fmt: skip
+        image,
+        entrypoint=entrypoint,
+        cmd=cmd,
+        layers=(str(layer),),
+        borrowed=tuple(installed()),
+        cwd=WORK,
+        volumes=(WORK,),
+        user=_USERS.get(image.id, ''),
+    )
 
 
 def _fill(layer: Path, disk: Disk) -> None:

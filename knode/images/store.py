@@ -97,9 +97,15 @@ class Pull:
 
 class ImageStore:
     def __init__(
-        self, env: Env, root: Path, *, registry: RegistryImages | None = None,
-        sources: tuple[Source, ...] = ('catalogue',), at_once: int = 1, shared: Path | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        env: Env,
+        root: Path,
+        *,
+        registry: RegistryImages | None = None,
+        sources: tuple[Source, ...] = ('catalogue',),
+        at_once: int = 1,
+        shared: Path | None = None,
+    ) -> None:
         """root:     this node's own directory.
         at_once:  limit of concurrent pulls from registries; 0 for no limit.
         shared:   the directory that holds the images, if it is not `root`.

@@ -27,9 +27,12 @@ BLOCK_BYTES = 4096
 
 
 def pack(
-    root: str, out: BinaryIO, attributes_of: Callable[[trees.Entry], trees.Attributes] = trees.attributes_of, *,
+    root: str,
+    out: BinaryIO,
+    attributes_of: Callable[[trees.Entry], trees.Attributes] = trees.attributes_of,
+    *,
     whiteouts: bool = False,
-) -> int:  # fmt: skip
+) -> int:
     """Write a tree to the stream, and return the `room` that `unpack` needs. Raises OSError.
 
     A file that changes meanwhile keeps the size it had when found. whiteouts: keep overlayfs's marks of deleted files.
@@ -83,9 +86,13 @@ class _Room:
 
 
 def unpack(
-    source: BinaryIO, root: str, set_attributes: Callable[[str, trees.Attributes], bool] = trees.set_attributes, *,
-    whiteouts: bool = False, room: float = math.inf,
-) -> int:  # fmt: skip
+    source: BinaryIO,
+    root: str,
+    set_attributes: Callable[[str, trees.Attributes], bool] = trees.set_attributes,
+    *,
+    whiteouts: bool = False,
+    room: float = math.inf,
+) -> int:
     """Create the tree `root`. Returns how many files could not get their owner. Raises OSError.
 
     Nothing outside is touched, whatever the stream says: no link is followed, and no name is used twice.

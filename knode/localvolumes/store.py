@@ -91,9 +91,12 @@ async def perform_with(call: Call, connection: socket.socket) -> Obj:
 
 
 async def converse(
-    call: Call, given: AsyncIterable[bytes], *, sent: Callable[[], Awaitable[None]] | None = None,
+    call: Call,
+    given: AsyncIterable[bytes],
+    *,
+    sent: Callable[[], Awaitable[None]] | None = None,
     receive: Callable[[bytes], Awaitable[None]] | None = None,
-) -> Obj:  # fmt: skip
+) -> Obj:
     """Make a call whose last argument is a socket. It first reads all of `given`; then `receive` gets what it writes.
 
     If `given` raises, the call is killed before it sees the end of its input. Raises OSError.

@@ -44,19 +44,33 @@ NOT_READY_TAINT = 'node.kubernetes.io/not-ready'
 CIDR_FILE = 'pod-cidr'
 """The file in the data directory with the node's podCIDR and a checksum. Releases up to 0.2.0 wrote bare text."""
 ESSENTIAL = (
-    'capacity', 'allocatable', 'addresses', 'daemonEndpoints', 'nodeInfo', 'images', 'runtimeHandlers', 'features',
+    'capacity',
+    'allocatable',
+    'addresses',
+    'daemonEndpoints',
+    'nodeInfo',
+    'images',
+    'runtimeHandlers',
+    'features',
     'declaredFeatures',
-)  # fmt: skip
+)
 """The fields of a node's status that do not change by themselves."""
 SHUTTING_DOWN = 'node is shutting down'
 
 
 class NodeKeeper:
     def __init__(
-        self, config: NodeConfig, client: Client, env: Env, pool: AddressPool, *,
-        emit: Callable[[EventType, str, str], None], details: Callable[[], dict[str, Any]],
-        machine: Machine | None = None, release: Release | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        config: NodeConfig,
+        client: Client,
+        env: Env,
+        pool: AddressPool,
+        *,
+        emit: Callable[[EventType, str, str], None],
+        details: Callable[[], dict[str, Any]],
+        machine: Machine | None = None,
+        release: Release | None = None,
+    ) -> None:
         """emit: emits an event about the node.
 
         details: returns the status fields of other parts: images and runtime features.

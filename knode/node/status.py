@@ -53,10 +53,18 @@ class Machine:
 
 def simulated_machine(name: str, cpu: str, memory: str, pods: int, boots: int = 0) -> Machine:
     return Machine(
-        hostname=name, cpu=cpu, memory=memory, storage=f'{SIMULATED_DISK_BYTES >> 30}Gi', pods=pods, machine_id=name,
-        boot_id=f'{name}-{boots}', kernel='simulated', os_image='Simulated', operating_system='linux',
+        hostname=name,
+        cpu=cpu,
+        memory=memory,
+        storage=f'{SIMULATED_DISK_BYTES >> 30}Gi',
+        pods=pods,
+        machine_id=name,
+        boot_id=f'{name}-{boots}',
+        kernel='simulated',
+        os_image='Simulated',
+        operating_system='linux',
         architecture='amd64',
-    )  # fmt: skip
+    )
 
 
 def labels(name: str, machine: Machine, extra: Mapping[str, str]) -> dict[str, str]:

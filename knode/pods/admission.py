@@ -25,9 +25,12 @@ PREFIX = 'Pod was rejected: '
 OS_LABEL = 'kubernetes.io/os'
 PODS = 'pods'
 PREEMPTED = Verdict(
-    'Preempting', 'Preempted in order to admit critical pod', None, 'TerminationByKubelet',
+    'Preempting',
+    'Preempted in order to admit critical pod',
+    None,
+    'TerminationByKubelet',
     'Pod was preempted by Kubelet to accommodate a critical pod.',
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,9 +29,15 @@ class HookFailed(NodeError):
 
 
 async def run_hook(
-    env: Env, state: PodState, container: Obj, record: Record, which: Which,
-    *, gates: Gates, node: NodeNetwork | None = None,
-) -> None:  # fmt: skip
+    env: Env,
+    state: PodState,
+    container: Obj,
+    record: Record,
+    which: Which,
+    *,
+    gates: Gates,
+    node: NodeNetwork | None = None,
+) -> None:
     """Run a container's postStart or preStop hook. Raises HookFailed."""
     hook = (container.get('lifecycle') or {}).get(which) or {}
     if state.driver.capabilities.simulated and 'sleep' not in hook:

@@ -47,9 +47,15 @@ SHUT = Verdict('NodeShutdown', 'Pod was rejected as the node is shutting down.')
 
 class PodManager:
     def __init__(
-        self, host: Host, informer: Informer, statuses: Statuses, mirrors: Mirrors, *, workers: Workers,
+        self,
+        host: Host,
+        informer: Informer,
+        statuses: Statuses,
+        mirrors: Mirrors,
+        *,
+        workers: Workers,
         refusal: Callable[[Obj], Verdict | None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """refusal: returns why the node, in its present condition, does not admit a pod."""
         self._host, self._informer, self._statuses, self._mirrors = host, informer, statuses, mirrors
         self._workers, self._refusal = workers, refusal

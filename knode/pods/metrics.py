@@ -20,14 +20,26 @@ STATUS_S = (0.010, 0.050, 0.100, 0.500, 1, 5, 10, 20, 30, 45, 60)
 PULL_S = (1, 5, 10, 20, 30, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600)
 MB = 1 << 20
 IMAGE_SIZES = (
-    (0, '0-10MB'), (10 * MB, '10MB-100MB'), (100 * MB, '100MB-500MB'), (500 * MB, '500MB-1GB'), (1024 * MB, '1GB-5GB'),
-    (5120 * MB, '5GB-10GB'), (10240 * MB, '10GB-20GB'), (20480 * MB, '20GB-30GB'), (30720 * MB, '30GB-40GB'),
-    (40960 * MB, '40GB-60GB'), (61440 * MB, '60GB-100GB'), (102400 * MB, 'GT100GB'),
-)  # fmt: skip
+    (0, '0-10MB'),
+    (10 * MB, '10MB-100MB'),
+    (100 * MB, '100MB-500MB'),
+    (500 * MB, '500MB-1GB'),
+    (1024 * MB, '1GB-5GB'),
+    (5120 * MB, '5GB-10GB'),
+    (10240 * MB, '10GB-20GB'),
+    (20480 * MB, '20GB-30GB'),
+    (30720 * MB, '30GB-40GB'),
+    (40960 * MB, '40GB-60GB'),
+    (61440 * MB, '60GB-100GB'),
+    (102400 * MB, 'GT100GB'),
+)
 """The lower bound in bytes of each class of image sizes, with its label."""
 CONTAINER_TYPES: dict[Kind, str] = {
-    'init': 'init_container', 'sidecar': 'init_container', 'main': 'container', 'ephemeral': 'ephemeral_container',
-}  # fmt: skip
+    'init': 'init_container',
+    'sidecar': 'init_container',
+    'main': 'container',
+    'ephemeral': 'ephemeral_container',
+}
 
 
 class KubeletMetrics:
@@ -66,61 +78,75 @@ class KubeletMetrics:
             'admission_rejections', 'Cumulative number pod admission rejections by the Kubelet.', 'reason'
         )
         self._orphans = self._counter(
-            'orphaned_runtime_pods', 'Number of pods that have been detected in the container runtime without being '
+            'orphaned_runtime_pods',
+            'Number of pods that have been detected in the container runtime without being '
             'already known to the pod worker.',
-        )  # fmt: skip
+        )
 
     def _count_starts(self) -> None:
         self._start = self._histogram(
-            'pod_start_duration_seconds', 'Duration in seconds from kubelet seeing a pod for the first time to the pod '
-            'starting to run', buckets=START_S,
-        )  # fmt: skip
+            'pod_start_duration_seconds',
+            'Duration in seconds from kubelet seeing a pod for the first time to the pod starting to run',
+            buckets=START_S,
+        )
         until = 'measured from pod creation timestamp to when all its containers are reported as started via watch'
         self._since_creation = self._histogram(
-            'pod_start_total_duration_seconds', 'Duration in seconds to start a pod since creation, including time to '
-            f'pull images and run init containers, {until}', buckets=START_S,
-        )  # fmt: skip
+            'pod_start_total_duration_seconds',
+            'Duration in seconds to start a pod since creation, including time to '
+            f'pull images and run init containers, {until}',
+            buckets=START_S,
+        )
         self._since_creation_but_pulls = self._histogram(
-            'pod_start_sli_duration_seconds', 'Duration in seconds to start a pod, excluding time to pull images, '
-            f'{until}', buckets=START_S,
-        )  # fmt: skip
+            'pod_start_sli_duration_seconds',
+            f'Duration in seconds to start a pod, excluding time to pull images, {until}',
+            buckets=START_S,
+        )
         self._worker = self._histogram(
-            'pod_worker_duration_seconds', 'Duration in seconds to sync a single pod. Broken down by operation type: '
-            'create, sync or kill', 'operation_type',
-        )  # fmt: skip
+            'pod_worker_duration_seconds',
+            'Duration in seconds to sync a single pod. Broken down by operation type: create, sync or kill',
+            'operation_type',
+        )
         self._worker_start = self._histogram(
             'pod_worker_start_duration_seconds', 'Duration in seconds from kubelet seeing a pod to starting a worker.'
         )
         self._status = self._histogram(
-            'pod_status_sync_duration_seconds', 'Duration in seconds to sync a pod status update. Measures time from '
+            'pod_status_sync_duration_seconds',
+            'Duration in seconds to sync a pod status update. Measures time from '
             'detection of a change to pod status until the API is successfully updated for that pod, even if several '
-            'changes to pod status occur in between.', buckets=STATUS_S,
-        )  # fmt: skip
+            'changes to pod status occur in between.',
+            buckets=STATUS_S,
+        )
 
     def _count_runtime(self) -> None:
         self._operations = self._counter(
             'runtime_operations', 'Cumulative number of runtime operations by operation type.', 'operation_type'
         )
         self._operation_errors = self._counter(
-            'runtime_operations_errors', 'Cumulative number of runtime operation errors by operation type.',
+            'runtime_operations_errors',
+            'Cumulative number of runtime operation errors by operation type.',
             'operation_type',
-        )  # fmt: skip
+        )
         self._operation = self._histogram(
-            'runtime_operations_duration_seconds', 'Duration in seconds of runtime operations. Broken down by '
-            'operation type.', 'operation_type', buckets=OPERATION_S,
-        )  # fmt: skip
+            'runtime_operations_duration_seconds',
+            'Duration in seconds of runtime operations. Broken down by operation type.',
+            'operation_type',
+            buckets=OPERATION_S,
+        )
         self._sandbox = self._histogram(
-            'run_podsandbox_duration_seconds', 'Duration in seconds of the run_podsandbox operations. Broken down by '
-            'RuntimeClass.Handler.', 'runtime_handler',
-        )  # fmt: skip
+            'run_podsandbox_duration_seconds',
+            'Duration in seconds of the run_podsandbox operations. Broken down by RuntimeClass.Handler.',
+            'runtime_handler',
+        )
         self._sandbox_errors = self._counter(
-            'run_podsandbox_errors', 'Cumulative number of the run_podsandbox operation errors by '
-            'RuntimeClass.Handler.', 'runtime_handler',
-        )  # fmt: skip
+            'run_podsandbox_errors',
+            'Cumulative number of the run_podsandbox operation errors by RuntimeClass.Handler.',
+            'runtime_handler',
+        )
         self._images = self._counter(
-            'image_garbage_collected', 'Total number of images garbage collected by the kubelet, whether through disk '
-            'usage or image age.', 'reason',
-        )  # fmt: skip
+            'image_garbage_collected',
+            'Total number of images garbage collected by the kubelet, whether through disk usage or image age.',
+            'reason',
+        )
         self._pulls = self._histogram(
             'image_pull_duration_seconds',
             'Duration in seconds to pull an image.',
@@ -137,9 +163,10 @@ class KubeletMetrics:
             'preemptions', 'Cumulative number of pod preemptions by preemption resource', 'preemption_signal'
         )
         self._stats_age = self._histogram(
-            'eviction_stats_age_seconds', 'Time between when stats are collected, and when pod is evicted based on '
-            'those stats by eviction signal', 'eviction_signal',
-        )  # fmt: skip
+            'eviction_stats_age_seconds',
+            'Time between when stats are collected, and when pod is evicted based on those stats by eviction signal',
+            'eviction_signal',
+        )
         self._shutdown_start = self._gauge(
             'graceful_shutdown_start_time_seconds', 'Last graceful shutdown start time since unix epoch in seconds'
         )

@@ -12,8 +12,11 @@ from knode.runtime.driver import Record
 Kind = Literal['init', 'sidecar', 'main', 'ephemeral']
 
 WHERE: Mapping[str, str] = {
-    'init': 'initContainers', 'sidecar': 'initContainers', 'main': 'containers', 'ephemeral': 'ephemeralContainers',
-}  # fmt: skip
+    'init': 'initContainers',
+    'sidecar': 'initContainers',
+    'main': 'containers',
+    'ephemeral': 'ephemeralContainers',
+}
 """The field of the pod spec that lists the containers of each kind."""
 
 CREATING = 'ContainerCreating'

@@ -62,9 +62,10 @@ def of_container(claims: Iterable[Claim], pod: Obj, container: Obj) -> list[Give
 def _serving(claims: Iterable[Claim], entry: str, request: str) -> list[Given]:
     devices = (device for claim in claims if claim['entry'] == entry for device in claim['devices'])
     return [
-        device for device in devices
+        device
+        for device in devices
         if not (request and device['requests']) or request in {name.partition('/')[0] for name in device['requests']}
-    ]  # fmt: skip
+    ]
 
 
 def environment(devices: Iterable[Given]) -> dict[str, str]:

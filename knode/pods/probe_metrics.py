@@ -13,13 +13,17 @@ class ProbeMetrics:
     def __init__(self) -> None:
         self.registry = CollectorRegistry(auto_describe=False)
         self._total = Counter(
-            'prober_probe', 'Cumulative number of a liveness, readiness or startup probe for a container by result.',
-            ('probe_type', 'result', 'container', 'pod', 'namespace', 'pod_uid'), registry=self.registry,
-        )  # fmt: skip
-        self._duration = Histogram(
-            'prober_probe_duration_seconds', 'Duration in seconds for a probe response.', BY_CONTAINER,
+            'prober_probe',
+            'Cumulative number of a liveness, readiness or startup probe for a container by result.',
+            ('probe_type', 'result', 'container', 'pod', 'namespace', 'pod_uid'),
             registry=self.registry,
-        )  # fmt: skip
+        )
+        self._duration = Histogram(
+            'prober_probe_duration_seconds',
+            'Duration in seconds for a probe response.',
+            BY_CONTAINER,
+            registry=self.registry,
+        )
 
     def observe(self, kind: str, container: tuple[str, str, str, str], took_s: float, *, passed: bool) -> None:
         """Record a probe's result. container: its name, and its pod's name, namespace and uid."""

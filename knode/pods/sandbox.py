@@ -89,9 +89,18 @@ class Sandboxes:
         if own_network and (why := can.refusals.get('network')):
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
         return Sandbox(
-            state.uid, meta['namespace'], meta['name'], str(state.paths.root), meta.get('annotations') or {},
-            memory, hostname=etc.hostname(pod, own_network=own_network), host_pids=bool(pod['spec'].get('hostPID')),
-            host_ipc=not isolation.wants_own_ipc(pod), address=state.address,
-            own_network=own_network and can.isolates_network, sysctls=isolation.sysctls(pod),
-            shared=sharing.shared(self._host, state), node_root=sharing.node_namespace(self._host, state),
-        )  # fmt: skip
+            state.uid,
+            meta['namespace'],
+            meta['name'],
+            str(state.paths.root),
+            meta.get('annotations') or {},
+            memory,
+            hostname=etc.hostname(pod, own_network=own_network),
+            host_pids=bool(pod['spec'].get('hostPID')),
+            host_ipc=not isolation.wants_own_ipc(pod),
+            address=state.address,
+            own_network=own_network and can.isolates_network,
+            sysctls=isolation.sysctls(pod),
+            shared=sharing.shared(self._host, state),
+            node_root=sharing.node_namespace(self._host, state),
+        )

@@ -114,9 +114,10 @@ def identity(uid: int | None, gid: int | None, groups: Sequence[int]) -> dict[st
     own = os.getgroups() if uid is None and gid is None else groups
     group = os.getegid() if gid is None else gid
     return {
-        'uid': os.geteuid() if uid is None else uid, 'gid': group,
+        'uid': os.geteuid() if uid is None else uid,
+        'gid': group,
         'supplementalGroups': list(dict.fromkeys((group, *own))),
-    }  # fmt: skip
+    }
 
 
 def check(security: Obj, can: Capabilities) -> None:

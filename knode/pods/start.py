@@ -68,12 +68,17 @@ class Starter:
         state, name = self._state, action.container['name']
         spec = ContainerSpec(
             id=self._host.env.new_uid().replace('-', '') + self._host.env.new_uid().replace('-', ''),
-            name=name, attempt=action.attempt, argv=(), env={}, cwd='/',
+            name=name,
+            attempt=action.attempt,
+            argv=(),
+            env={},
+            cwd='/',
             log=str(state.paths.log(name, action.attempt)),
-            tty=bool(action.container.get('tty')), stdin=bool(action.container.get('stdin')),
+            tty=bool(action.container.get('tty')),
+            stdin=bool(action.container.get('stdin')),
             staging=str(state.paths.root / 'staging' / name),
             facts=Facts(kind=action.kind, sandbox=state.sandbox, backoff_s=action.backoff_s, round=action.round),
-        )  # fmt: skip
+        )
         notes: list[Note] = []
         for step in self._steps:
             spec, more = await step(state, container, spec)

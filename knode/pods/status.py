@@ -24,9 +24,12 @@ TERMINAL = frozenset({'Succeeded', 'Failed'})
 
 
 NOT_FOUND = {
-    'exitCode': 137, 'reason': 'ContainerStatusUnknown', 'startedAt': None, 'finishedAt': None,
+    'exitCode': 137,
+    'reason': 'ContainerStatusUnknown',
+    'startedAt': None,
+    'finishedAt': None,
     'message': 'The container could not be located when the pod was terminated',
-}  # fmt: skip
+}
 """The terminated state of a container that was never started, in a pod that has ended."""
 
 

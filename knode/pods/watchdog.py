@@ -55,8 +55,13 @@ class Watchdog:
         if not watched:
             return
         for target, record, used, most in await self._env.disk.offload(_over, watched):
-            log.warning('container is over its memory limit', object=key_of(target.pod), container=record.name,
-                        used_bytes=used, limit_bytes=most)  # fmt: skip
+            log.warning(
+                'container is over its memory limit',
+                object=key_of(target.pod),
+                container=record.name,
+                used_bytes=used,
+                limit_bytes=most,
+            )
             try:
                 await target.driver.kill(target.handle, record.id, OOM_KILLED)
             except ShimError as e:

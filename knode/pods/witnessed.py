@@ -17,9 +17,10 @@ from knode.runtime.facts import Facts
 
 LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
 UNKNOWN = {
-    'exitCode': 137, 'reason': 'ContainerStatusUnknown',
+    'exitCode': 137,
+    'reason': 'ContainerStatusUnknown',
     'message': 'The container could not be located: the node has lost its record of it',
-}  # fmt: skip
+}
 
 
 def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
@@ -32,11 +33,17 @@ def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
             end = state.get('terminated') or (s.get('lastState') or {}).get('terminated') or UNKNOWN
         started_ns = _ns(end.get('startedAt'))
         yield Record(
-            s['containerID'].rpartition('/')[2], name, attempt, started_ns=started_ns,
-            finished_ns=_ns(end.get('finishedAt')) or started_ns or 1, exit_code=end.get('exitCode', 0),
-            reason=end.get('reason', ''), message=end.get('message', ''), log=str(paths.log(name, attempt)),
+            s['containerID'].rpartition('/')[2],
+            name,
+            attempt,
+            started_ns=started_ns,
+            finished_ns=_ns(end.get('finishedAt')) or started_ns or 1,
+            exit_code=end.get('exitCode', 0),
+            reason=end.get('reason', ''),
+            message=end.get('message', ''),
+            log=str(paths.log(name, attempt)),
             facts=Facts(image_id=s.get('imageID', ''), sandbox='lost'),
-        )  # fmt: skip
+        )
 
 
 def with_witnessed(attempts: list[Record], told: Record) -> list[Record]:

@@ -48,9 +48,12 @@ class PodWorker:
         self._host, self._env = host, host.env
         driver = host.drivers.get(checkpoint.handle.driver) if checkpoint.handle else None
         self.state = state = PodState(
-            checkpoint, Paths(host.checkpoints.directory(checkpoint.uid)), driver or host.default_driver,
-            wanted=checkpoint.pod, retired=is_static(checkpoint.pod) and deleting(checkpoint.pod),
-        )  # fmt: skip
+            checkpoint,
+            Paths(host.checkpoints.directory(checkpoint.uid)),
+            driver or host.default_driver,
+            wanted=checkpoint.pod,
+            retired=is_static(checkpoint.pod) and deleting(checkpoint.pod),
+        )
         self._wake = asyncio.Event()
         self._backoff = Backoff(0.2, 10.0, self._env.rng)
         self._seen_at = self._env.clock.monotonic()
@@ -300,8 +303,18 @@ class PodWorker:
                 if attempts[-1].facts.post_start_error:
                     unstarted.add(attempts[-1].id)
         view = View(
-            state.pod, records, self._now(), state.sandbox, state.grace_s, state.checkpoint.verdict,
-            dict(state.waits), self._prober.checks() | self._lifecycle.checks(), frozenset(unstarted),
-            self.resizer.pending, self.resizer.error, self.resizer.generation, self._host.backoff_cap_s,
-        )  # fmt: skip
+            state.pod,
+            records,
+            self._now(),
+            state.sandbox,
+            state.grace_s,
+            state.checkpoint.verdict,
+            dict(state.waits),
+            self._prober.checks() | self._lifecycle.checks(),
+            frozenset(unstarted),
+            self.resizer.pending,
+            self.resizer.error,
+            self.resizer.generation,
+            self._host.backoff_cap_s,
+        )
         return with_round(view)

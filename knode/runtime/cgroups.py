@@ -135,10 +135,12 @@ def files(limits: Limits, *, unified: bool) -> dict[str, dict[str, str]]:
     else:
         found = {
             'cpu': {
-                'cpu.shares': str(cpu_shares), 'cpu.cfs_period_us': str(CPU_PERIOD_US), 'cpu.cfs_quota_us': str(quota),
+                'cpu.shares': str(cpu_shares),
+                'cpu.cfs_period_us': str(CPU_PERIOD_US),
+                'cpu.cfs_quota_us': str(quota),
             },
             'memory': {'memory.limit_in_bytes': str(limits.memory_bytes or -1)},
-        }  # fmt: skip
+        }
     return found | {'pids': {'pids.max': str(limits.pids or 'max')}}
 
 

@@ -87,9 +87,12 @@ async def _enter_scope(env: Env, scope: str, unit: str) -> Path:
     """Start the scope, or join it if the pods of an earlier agent keep it alive. Raises OSError."""
     pid = str(os.getpid())
     properties = [
-        ('Description', 's', 'Kubeling node'), ('PIDs', 'au', '1', pid), ('Delegate', 'b', 'true'),
-        ('TasksMax', 't', str((1 << 64) - 1)), ('CollectMode', 's', 'inactive-or-failed'),
-    ]  # fmt: skip
+        ('Description', 's', 'Kubeling node'),
+        ('PIDs', 'au', '1', pid),
+        ('Delegate', 'b', 'true'),
+        ('TasksMax', 't', str((1 << 64) - 1)),
+        ('CollectMode', 's', 'inactive-or-failed'),
+    ]
     if unit.endswith('.service'):  # at a shutdown the service stops first, and ends the pods in order
         properties.append(('Before', 'as', '1', unit))
     arguments = (scope, 'fail', str(len(properties)), *(word for words in properties for word in words), '0')

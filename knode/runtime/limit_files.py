@@ -96,9 +96,11 @@ def contents(kernel: Kernel, limits: Limits, stats: Stats = NO_USAGE) -> dict[st
         fixed = {'memory.soft_limit_in_bytes': str(UNLIMITED), 'cpu.stat': _unthrottled('time')}
     else:
         fixed = {
-            'cgroup.controllers': 'cpu memory', 'memory.high': 'max', 'memory.swap.max': '0',
+            'cgroup.controllers': 'cpu memory',
+            'memory.high': 'max',
+            'memory.swap.max': '0',
             'memory.swap.current': '0',
-        }  # fmt: skip
+        }
     if kernel.lists_too_few:
         rows = (f'{name}\t0\t1\t1' for name in (*NEEDED_BY_JAVA, 'pids'))
         fixed[CONTROLLER_LIST] = '\n'.join(('#subsys_name\thierarchy\tnum_cgroups\tenabled', *rows))
@@ -119,11 +121,19 @@ def _usage(kernel: Kernel, limits: Limits, stats: Stats) -> dict[str, str]:
         return {
             'memory.usage_in_bytes': str(used),
             'memory.stat': _table(
-                cache=0, rss=used, hierarchical_memory_limit=most, total_cache=0, total_rss=used, total_dirty=0,
-                total_inactive_anon=0, total_active_anon=used, total_inactive_file=0, total_unevictable=0,
+                cache=0,
+                rss=used,
+                hierarchical_memory_limit=most,
+                total_cache=0,
+                total_rss=used,
+                total_dirty=0,
+                total_inactive_anon=0,
+                total_active_anon=used,
+                total_inactive_file=0,
+                total_unevictable=0,
             ),
             'cpuacct.usage': str(stats.cpu_ns),
-        }  # fmt: skip
+        }
     return {
         'memory.current': str(used),
         'memory.stat': _table(

@@ -25,9 +25,11 @@ class Limiter:
         if own_mounts and (spec.root or spec.limits.memory_bytes or spec.limits.cpu_milli):
             view = limit_files.view(_directory(handle, spec.name), spec.limits, groups.enforced(entries))
         facts = replace(
-            spec.facts, cgroups=tuple(entries), limit_files=bool(view.get('files')),
+            spec.facts,
+            cgroups=tuple(entries),
+            limit_files=bool(view.get('files')),
             limits=astuple(spec.limits) if entries or view else (),
-        )  # fmt: skip
+        )
         return facts, {'cgroups': entries, 'cgroup_view': view}
 
     def resize(self, handle: Handle, record: Record, limits: Limits) -> dict[str, Any]:

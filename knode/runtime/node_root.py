@@ -38,14 +38,29 @@ Missing = Literal['directory', 'file', '']
 
 KUBELET = '/var/lib/kubelet'
 DIRECTORIES = (
-    '/boot', '/etc/cni/net.d', '/etc/kubernetes', '/home', '/mnt', '/opt/cni/bin', '/root', '/run/lock', '/srv',
-    '/usr/lib/modules', '/usr/local/bin', '/usr/src', '/var/tmp',  # noqa: S108 — the node's own
+    '/boot',
+    '/etc/cni/net.d',
+    '/etc/kubernetes',
+    '/home',
+    '/mnt',
+    '/opt/cni/bin',
+    '/root',
+    '/run/lock',
+    '/srv',
+    '/usr/lib/modules',
+    '/usr/local/bin',
+    '/usr/src',
+    '/var/tmp',  # noqa: S108 — the node's own
     *(f'{KUBELET}/{name}' for name in ('device-plugins', 'plugins', 'plugins_registry', 'pod-resources', 'pods')),
-)  # fmt: skip
+)
 LINKS = {
-    '/bin': 'usr/bin', '/lib': 'usr/lib', '/lib64': 'usr/lib64', '/sbin': 'usr/sbin', '/var/lock': '../run/lock',
+    '/bin': 'usr/bin',
+    '/lib': 'usr/lib',
+    '/lib64': 'usr/lib64',
+    '/sbin': 'usr/sbin',
+    '/var/lock': '../run/lock',
     '/var/run': '../run',
-}  # fmt: skip
+}
 OF_KERNEL = ('/dev', '/proc', '/sys')
 READ_ONLY = (
     '/boot', '/etc/alternatives', '/etc/localtime', '/etc/os-release', '/etc/pki', '/etc/ssl/certs', '/etc/timezone',
@@ -204,8 +219,10 @@ class NodeRoot:
             *(tuple(mount) for mount in sorted(self._mounts, key=lambda mount: len(mount.node))),
         ]
         files = {
-            '/etc/machine-id': f'{self._machine_id}\n', '/etc/hostname': f'{name}\n',
-            '/etc/hosts': f'127.0.0.1\tlocalhost {name}\n', '/etc/passwd': 'root:x:0:0:root:/root:/bin/sh\n',
+            '/etc/machine-id': f'{self._machine_id}\n',
+            '/etc/hostname': f'{name}\n',
+            '/etc/hosts': f'127.0.0.1\tlocalhost {name}\n',
+            '/etc/passwd': 'root:x:0:0:root:/root:/bin/sh\n',
             '/etc/group': 'root:x:0:\n',
-        }  # fmt: skip
+        }
         return {'links': LINKS, 'directories': DIRECTORIES, 'files': files, 'mounts': mounts}

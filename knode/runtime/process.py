@@ -108,11 +108,15 @@ class ProcessDriver:
         # One after the other: preparing the network ends the zygote.
         failures = await self._zygote.probe() | {'network': await self._networked.refusal()}
         self.capabilities = replace(
-            self.capabilities, isolates_fs=not failures['mounts'], isolates_pids=not failures['pids'],
-            isolates_network=not failures['network'], ids=self._zygote.ids,
-            kept_ids=userns.kept(), isolates_users=not failures['users'],
+            self.capabilities,
+            isolates_fs=not failures['mounts'],
+            isolates_pids=not failures['pids'],
+            isolates_network=not failures['network'],
+            ids=self._zygote.ids,
+            kept_ids=userns.kept(),
+            isolates_users=not failures['users'],
             refusals={part: why for part, why in failures.items() if why},
-        )  # fmt: skip
+        )
         log.info('process driver ready', **asdict(self.capabilities))
 
     async def close(self) -> None:
@@ -131,9 +135,14 @@ class ProcessDriver:
         zygote = self._networked if sandbox.own_network else self._zygote
         connection, state = await zygote.fork(sandbox, own_pids=own_pids)
         handle = Handle(
-            self.name, sandbox.uid, sandbox.directory, state['pid'], state['start_ticks'], sandbox.address,
+            self.name,
+            sandbox.uid,
+            sandbox.directory,
+            state['pid'],
+            state['start_ticks'],
+            sandbox.address,
             sandbox.own_network,
-        )  # fmt: skip
+        )
         self._hold(handle, changed, connection, state)
         return handle
 

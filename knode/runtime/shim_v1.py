@@ -25,9 +25,16 @@ def start_spec(spec: ContainerSpec, cgroups: Sequence[str]) -> dict[str, Any]:
     if spec.root is not None:
         raise RunError('this pod was started by release 0.1.0, which runs no images of registries: recreate the pod')
     facts = replace(
-        spec.facts, cwd=spec.cwd, uid=spec.uid, gid=spec.gid, groups=spec.groups, no_new_privs=spec.no_new_privs,
-        capabilities=spec.capabilities, cgroups=tuple(cgroups), mounts=len(spec.mounts),
-    )  # fmt: skip
+        spec.facts,
+        cwd=spec.cwd,
+        uid=spec.uid,
+        gid=spec.gid,
+        groups=spec.groups,
+        no_new_privs=spec.no_new_privs,
+        capabilities=spec.capabilities,
+        cgroups=tuple(cgroups),
+        mounts=len(spec.mounts),
+    )
     return replace(spec, facts=facts).to_json() | {'cgroups': cgroups, 'hostname': spec.env.get('HOSTNAME', '')}
 
 

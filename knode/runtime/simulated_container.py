@@ -71,9 +71,16 @@ class Attempt:
 
         if function is not None and record.running:
             self._container = scripts.Container(
-                spec.name, sandbox.name, sandbox.namespace, spec.attempt, spec.argv, spec.env, spec.mounts, self._log,
+                spec.name,
+                sandbox.name,
+                sandbox.namespace,
+                spec.attempt,
+                spec.argv,
+                spec.env,
+                spec.mounts,
+                self._log,
                 change,
-            )  # fmt: skip
+            )
             self.task = tasks.start_detached(f'container {spec.name}', self._run(function, self._container))
 
     async def _run(self, function: Callable[[scripts.Container], Any], container: scripts.Container) -> None:

@@ -124,9 +124,12 @@ class Zygote:
             with theirs:
                 self._process = await self._env.processes.spawn(
                     [sys.executable, '-I', flags, str(SHIM_MAIN), *([self.ids] if self.ids else []), *arguments],
-                    stdin=theirs.fileno(), stderr=DESCRIPTOR.get(), env={'PATH': os.environ.get('PATH', os.defpath)},
-                    new_session=True, pass_fds=kept,
-                )  # fmt: skip
+                    stdin=theirs.fileno(),
+                    stderr=DESCRIPTOR.get(),
+                    env={'PATH': os.environ.get('PATH', os.defpath)},
+                    new_session=True,
+                    pass_fds=kept,
+                )
         except BaseException:
             ours.close()
             raise

@@ -125,9 +125,12 @@ class Access:
             return bool(allowed)
         about = {'verb': verb, 'resource': 'nodes', 'subresource': part, 'name': self._config.name, 'version': 'v1'}
         spec = {
-            'user': user.name, 'groups': list(user.groups), 'uid': user.uid,
-            'extra': {k: list(v) for k, v in user.extra}, 'resourceAttributes': about,
-        }  # fmt: skip
+            'user': user.name,
+            'groups': list(user.groups),
+            'uid': user.uid,
+            'extra': {k: list(v) for k, v in user.extra},
+            'resourceAttributes': about,
+        }
         answer = await self._client.create(ACCESS_REVIEWS, {'metadata': {}, 'spec': spec})
         allowed = bool(status_of(answer).get('allowed'))
         self._verdicts.keep(key, allowed, ALLOWED_TTL_S if allowed else DENIED_TTL_S)

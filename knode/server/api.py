@@ -61,9 +61,16 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 class NodeServer:
     def __init__(
-        self, config: NodeConfig, env: Env, workers: Workers, stats: StatsHandlers, access: Access,
-        *, node: NodeNetwork | None = None, release: Release | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        config: NodeConfig,
+        env: Env,
+        workers: Workers,
+        stats: StatsHandlers,
+        access: Access,
+        *,
+        node: NodeNetwork | None = None,
+        release: Release | None = None,
+    ) -> None:
         self._node, self._release, self._started = node, release or Release(), env.clock.wall()
         self._config, self._env, self._workers, self._stats, self._access = config, env, workers, stats, access
         self._traffic = Traffic(env.clock, stats.registry)
@@ -283,9 +290,13 @@ def log_options(query: Mapping[str, str], env: Env) -> LogOptions:
     if stream not in {'All', 'Stdout', 'Stderr'}:
         raise BadRequestError(f'stream: must be All, Stdout or Stderr, not {stream!r}')
     return LogOptions(
-        follow=_flag(query, 'follow'), timestamps=_flag(query, 'timestamps'), tail_lines=numbers['tailLines'],
-        limit_bytes=numbers['limitBytes'], since=since, stream=stream,
-    )  # fmt: skip
+        follow=_flag(query, 'follow'),
+        timestamps=_flag(query, 'timestamps'),
+        tail_lines=numbers['tailLines'],
+        limit_bytes=numbers['limitBytes'],
+        since=since,
+        stream=stream,
+    )
 
 
 def find_record(state: PodState, container: str, *, previous: bool) -> Record:

@@ -76,10 +76,12 @@ class StatsHandlers:
         alive = sum(1 for driver, h in handles if h is not None and driver.alive(h))
         running = sum(1 for r in records if r.running)
         return Counts(
-            alive, running, sum(1 for r in records if r.finished_ns),
+            alive,
+            running,
+            sum(1 for r in records if r.finished_ns),
             ephemeral=sum(len(s.pod['spec'].get('ephemeralContainers') or ()) for s in states),
             working=Counter(map(_sort, states)),
-        )  # fmt: skip
+        )
 
     async def configz(self, request: web.Request) -> web.Response:
         return web.json_response({'kubeletconfig': configz(self._config)})
@@ -95,9 +97,12 @@ def configz(config: NodeConfig) -> Obj:
     """The settings as a KubeletConfiguration, as far as they are in it."""
     address, _, port = config.listen.rpartition(':')
     return {
-        'kind': 'KubeletConfiguration', 'apiVersion': 'kubelet.config.k8s.io/v1beta1',
-        'address': address, 'port': int(port),
-        'tlsCertFile': str(config.tls_cert or ''), 'tlsPrivateKeyFile': str(config.tls_key or ''),
+        'kind': 'KubeletConfiguration',
+        'apiVersion': 'kubelet.config.k8s.io/v1beta1',
+        'address': address,
+        'port': int(port),
+        'tlsCertFile': str(config.tls_cert or ''),
+        'tlsPrivateKeyFile': str(config.tls_key or ''),
         'authentication': {'x509': {'clientCAFile': str(config.client_ca or '')}},
         'maxPods': config.pods,
         'crashLoopBackOff': {'maxContainerRestartPeriod': f'{config.max_container_restart_period_s:g}s'},
@@ -110,7 +115,8 @@ def configz(config: NodeConfig) -> Obj:
             {'priority': least, 'shutdownGracePeriodSeconds': seconds}
             for least, seconds in shutdown_phases(config.shutdown_grace_period_by_pod_priority).items()
         ],
-        'readOnlyPort': _port(config.read_only_listen), 'healthzPort': _port(config.healthz_listen),
+        'readOnlyPort': _port(config.read_only_listen),
+        'healthzPort': _port(config.healthz_listen),
         'authorization': {'mode': config.authorization_mode},
         'staticPodPath': str(config.pod_manifest_path or ''),
         'syncFrequency': f'{config.sync_frequency_s:g}s',
@@ -119,13 +125,14 @@ def configz(config: NodeConfig) -> Obj:
         'imageMinimumGCAge': f'{config.minimum_image_ttl_s:g}s',
         'imageMaximumGCAge': f'{config.maximum_image_ttl_s:g}s',
         'podPidsLimit': config.pod_pids_limit or -1,
-        'evictionHard': _pairs(config.eviction_hard, '<'), 'evictionSoft': _pairs(config.eviction_soft, '<'),
+        'evictionHard': _pairs(config.eviction_hard, '<'),
+        'evictionSoft': _pairs(config.eviction_soft, '<'),
         'evictionSoftGracePeriod': _pairs(config.eviction_soft_grace_period, '='),
         'evictionMinimumReclaim': _pairs(config.eviction_minimum_reclaim, '='),
         'evictionMaxPodGracePeriod': config.eviction_max_pod_grace_period,
         'evictionPressureTransitionPeriod': f'{config.eviction_pressure_transition_period_s:g}s',
         'logging': {'format': 'json'},
-    }  # fmt: skip
+    }
 
 
 def _port(address: str | None) -> int:

@@ -18,13 +18,18 @@ class Traffic:
     def __init__(self, clock: Clock, registry: CollectorRegistry) -> None:
         self._clock = clock
         self._total = Counter(
-            'kubelet_http_requests', 'Number of the http requests received since the server started', LABELS,
+            'kubelet_http_requests',
+            'Number of the http requests received since the server started',
+            LABELS,
             registry=registry,
-        )  # fmt: skip
+        )
         self._seconds = Histogram(
-            'kubelet_http_requests_duration_seconds', 'Duration in seconds to serve http requests', LABELS,
-            buckets=CALL_S, registry=registry,
-        )  # fmt: skip
+            'kubelet_http_requests_duration_seconds',
+            'Duration in seconds to serve http requests',
+            LABELS,
+            buckets=CALL_S,
+            registry=registry,
+        )
         self._inflight = Gauge(
             'kubelet_http_inflight_requests', 'Number of the inflight http requests', LABELS, registry=registry
         )

@@ -38,10 +38,14 @@ class Concurrency:
 
     def handlers(self) -> dict[str, Handler]:
         return {
-            'Lock/Lock': self.lock, 'Lock/Unlock': self.unlock, 'Election/Campaign': self.campaign,
-            'Election/Proclaim': self.proclaim, 'Election/Leader': self.leader, 'Election/Observe': self.observe,
+            'Lock/Lock': self.lock,
+            'Lock/Unlock': self.unlock,
+            'Election/Campaign': self.campaign,
+            'Election/Proclaim': self.proclaim,
+            'Election/Leader': self.leader,
+            'Election/Observe': self.observe,
             'Election/Resign': self.resign,
-        }  # fmt: skip
+        }
 
     async def lock(self, call: Call, request: pb.LockRequest) -> pb.LockResponse:
         mine, _, is_new = await self._enter(call, request.name, request.lease, b'')

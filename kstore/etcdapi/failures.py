@@ -28,12 +28,21 @@ _STATUS: dict[type[Exception], Callable[[], GrpcError]] = {
 _DENIALS = {
     str(status()).removeprefix('etcdserver: '): status
     for status in (
-        errors.INVALID_AUTH_MGMT, errors.INVALID_AUTH_TOKEN, errors.PERMISSION_DENIED, errors.PERMISSION_NOT_GRANTED,
-        errors.ROLE_ALREADY_EXIST, errors.ROLE_EMPTY, errors.ROLE_NOT_FOUND, errors.ROLE_NOT_GRANTED,
-        errors.ROOT_ROLE_NOT_EXIST, errors.ROOT_USER_NOT_EXIST,
-        errors.USER_ALREADY_EXIST, errors.USER_EMPTY, errors.USER_NOT_FOUND,
+        errors.INVALID_AUTH_MGMT,
+        errors.INVALID_AUTH_TOKEN,
+        errors.PERMISSION_DENIED,
+        errors.PERMISSION_NOT_GRANTED,
+        errors.ROLE_ALREADY_EXIST,
+        errors.ROLE_EMPTY,
+        errors.ROLE_NOT_FOUND,
+        errors.ROLE_NOT_GRANTED,
+        errors.ROOT_ROLE_NOT_EXIST,
+        errors.ROOT_USER_NOT_EXIST,
+        errors.USER_ALREADY_EXIST,
+        errors.USER_EMPTY,
+        errors.USER_NOT_FOUND,
     )
-}  # fmt: skip
+}
 """By the text of `Denied`, which is etcd's."""
 
 

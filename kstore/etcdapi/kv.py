@@ -35,9 +35,12 @@ class KeyValues:
 
     def handlers(self) -> dict[str, Handler]:
         return {
-            'KV/Range': self._reader.range, 'KV/Put': self.put, 'KV/DeleteRange': self.delete, 'KV/Txn': self.txn,
+            'KV/Range': self._reader.range,
+            'KV/Put': self.put,
+            'KV/DeleteRange': self.delete,
+            'KV/Txn': self.txn,
             'KV/Compact': self.compact,
-        }  # fmt: skip
+        }
 
     def put(self, call: Call, request: pb.PutRequest) -> None:
         put = translation.put(request)
@@ -97,9 +100,15 @@ class KeyValues:
         return pb.CompactionResponse(header=self._door.header(revision))
 
     def _write(
-        self, call: Call, action: Action, arguments: Sequence[Any], encode: Callable[[Any], bytes], size: int,
-        *, guard: bytes | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        call: Call,
+        action: Action,
+        arguments: Sequence[Any],
+        encode: Callable[[Any], bytes],
+        size: int,
+        *,
+        guard: bytes | None = None,
+    ) -> None:
         """`size` is an estimate of the result's."""
         door = self._door
 

@@ -21,9 +21,11 @@ class Page(NamedTuple):
     @property
     def headers(self) -> list[Field]:
         return [
-            (b':status', b'%d' % self.status), (b'content-type', self.kind), (b'x-content-type-options', b'nosniff'),
+            (b':status', b'%d' % self.status),
+            (b'content-type', self.kind),
+            (b'x-content-type-options', b'nosniff'),
             (b'content-length', b'%d' % len(self.body)),
-        ]  # fmt: skip
+        ]
 
 
 NOT_FOUND = Page(404, b'404 page not found\n')

@@ -51,9 +51,15 @@ class Proposer:
         self._held = self._held_bytes = 0
 
     def propose(
-        self, action: Action, arguments: Sequence[Any], respond: Respond, caller: Caller | None,
-        guard: bytes | None = None, *, is_resent: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        action: Action,
+        arguments: Sequence[Any],
+        respond: Respond,
+        caller: Caller | None,
+        guard: bytes | None = None,
+        *,
+        is_resent: bool = False,
+    ) -> None:
         """Replicate a command, and call `respond` once with its packed result.
 
         `guard` is the key of a compare-and-swap (see kstore.member.contention). After the errors Timeout,

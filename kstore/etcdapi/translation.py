@@ -35,10 +35,18 @@ def query(request: pb.RangeRequest) -> RangeQuery:
     if request.sort_target not in _TARGETS or request.sort_order not in _ORDERS:
         raise GrpcError(Code.INVALID_ARGUMENT, 'etcdserver: invalid sort option')
     return RangeQuery(
-        key, request.range_end or None, max(request.limit, 0), max(request.revision, 0),
-        request.count_only * _COUNT_ONLY | request.keys_only * _KEYS_ONLY, request.sort_target, request.sort_order,
-        request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision,
-    )  # fmt: skip
+        key,
+        request.range_end or None,
+        max(request.limit, 0),
+        max(request.revision, 0),
+        request.count_only * _COUNT_ONLY | request.keys_only * _KEYS_ONLY,
+        request.sort_target,
+        request.sort_order,
+        request.min_mod_revision,
+        request.max_mod_revision,
+        request.min_create_revision,
+        request.max_create_revision,
+    )
 
 
 def put(request: pb.PutRequest) -> tuple[Any, ...]:

@@ -76,9 +76,15 @@ async def _run(flags: EtcdFlags, env: Env, ready: process.Ready) -> None:
     client_tls, (peer_tls, dialling) = certificates.for_clients(flags, env), certificates.for_peers(flags, env)
     me = await _identify(flags, env, dialling)
     config = StoreConfig(
-        id=me.id, data_dir=flags.directory, listen=me.peers[me.id], peers=me.peers, join=me.join, cluster=me.cluster,
-        remedy=REMEDY, **flags.tuning(),
-    )  # fmt: skip
+        id=me.id,
+        data_dir=flags.directory,
+        listen=me.peers[me.id],
+        peers=me.peers,
+        join=me.join,
+        cluster=me.cluster,
+        remedy=REMEDY,
+        **flags.tuning(),
+    )
     ports = [server.Port(listening_address(url), peer_tls, clients=False) for url in flags.listen_peer_urls]
     ports += [
         server.Port(listening_address(url), client_tls if is_secure(url) else None, peers=False)

@@ -107,9 +107,12 @@ def _source(scope: Scope, word: str) -> Files | Download:
             raise BuildError('--checksum must be sha256: and 64 hexadecimal digits')
         return Download(source, checksum, instruction.flag('unpack') == 'true')
     return Files(
-        scope.origin(instruction.flag('from')), _short(source), tuple(instruction.flags.get('exclude', ())),
-        parents=instruction.flag('parents') == 'true', unpack=is_add and instruction.flag('unpack') != 'false',
-    )  # fmt: skip
+        scope.origin(instruction.flag('from')),
+        _short(source),
+        tuple(instruction.flags.get('exclude', ())),
+        parents=instruction.flag('parents') == 'true',
+        unpack=is_add and instruction.flag('unpack') != 'false',
+    )
 
 
 def run(scope: Scope) -> Run:
@@ -156,9 +159,13 @@ def _mount(scope: Scope, text: str) -> Mount:
     target = given.get('target', '')
     read_only = not is_true(given, 'rw') if 'rw' in given else is_true(given, 'ro', kind == 'bind')
     mount = Mount(
-        kind, target and scope.path(target), read_only, uid=_number(given, 'uid', '0', 10),
-        gid=_number(given, 'gid', '0', 10), mode=_number(given, 'mode', '400' if kind == 'secret' else '755', 8),
-    )  # fmt: skip
+        kind,
+        target and scope.path(target),
+        read_only,
+        uid=_number(given, 'uid', '0', 10),
+        gid=_number(given, 'gid', '0', 10),
+        mode=_number(given, 'mode', '400' if kind == 'secret' else '755', 8),
+    )
     if kind == 'secret':
         return _secret(scope, mount, given)
     if kind == 'ssh':

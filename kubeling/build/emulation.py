@@ -46,9 +46,17 @@ STATS = {'stat': _PATH, 'lstat': _LINK, 'fstat': _DESCRIPTOR, 'newfstatat': Plac
 CHOWNS = {'chown': _PATH, 'lchown': _LINK, 'fchown': _DESCRIPTOR, 'fchownat': Place(0, 1, 4)}
 ACCESSES = {'access': _PATH, 'faccessat': _AT, 'faccessat2': Place(0, 1, 3)}
 CREATIONS = {
-    'open': _PATH, 'creat': _PATH, 'openat': _AT, 'openat2': _AT, 'mkdir': _PATH, 'mkdirat': _AT, 'mknod': _PATH,
-    'mknodat': _AT, 'symlink': Place(path=1), 'symlinkat': Place(1, 2),
-}  # fmt: skip
+    'open': _PATH,
+    'creat': _PATH,
+    'openat': _AT,
+    'openat2': _AT,
+    'mkdir': _PATH,
+    'mkdirat': _AT,
+    'mknod': _PATH,
+    'mknodat': _AT,
+    'symlink': Place(path=1),
+    'symlinkat': Place(1, 2),
+}
 GETTERS = ('getuid', 'geteuid', 'getresuid', 'getgid', 'getegid', 'getresgid', 'getgroups')
 SETTERS = (*credentials.CALLS, 'setgroups', 'capset')
 ATTRIBUTE_SETTERS = ('setxattr', 'lsetxattr', 'fsetxattr')
@@ -132,10 +140,15 @@ class Emulation:
                 if stat.S_IFMT(os.lstat(path).st_mode) not in {stat.S_IFREG, stat.S_IFDIR}:
                     self._pin(File('/', path, follow=False).open(), (uid, gid))
         groups = (
-            (STATS, self._stat), (CHOWNS, self._chown), (ACCESSES, self._access), (CREATIONS, self._create),
-            (GETTERS, self._get_ids), (SETTERS, self._set_ids), (ATTRIBUTE_SETTERS, self._set_attribute),
+            (STATS, self._stat),
+            (CHOWNS, self._chown),
+            (ACCESSES, self._access),
+            (CREATIONS, self._create),
+            (GETTERS, self._get_ids),
+            (SETTERS, self._set_ids),
+            (ATTRIBUTE_SETTERS, self._set_attribute),
             (['getsockopt'], self._peer),
-        )  # fmt: skip
+        )
         self._handlers = {call: handler for calls, handler in groups for call in calls}
 
     def links(self) -> dict[str, Owner]:

@@ -72,15 +72,26 @@ def run(step: Run, stack: Stack, draft: Path, prepared: list[Spec], around: Surr
     (empty := draft / 'empty').mkdir()
     variables = {m.variable: around.secrets[m.id] for m in step.mounts if m.variable and m.id in around.secrets}
     root = {
-        'layers': stack.directories or [str(empty)], 'upper': str(draft / FILES), 'work': str(draft / WORK),
-        'volumes': (), 'user': step.user, 'merge_groups': not step.user.partition(':')[2],
-    }  # fmt: skip
+        'layers': stack.directories or [str(empty)],
+        'upper': str(draft / FILES),
+        'work': str(draft / WORK),
+        'volumes': (),
+        'user': step.user,
+        'merge_groups': not step.user.partition(':')[2],
+    }
     spec = {
-        'argv': step.argv, 'env': {**around.proxies, **step.env, **{k: os.fsdecode(v) for k, v in variables.items()}},
-        'cwd': step.cwd, 'root': root, 'mounts': [*_in_memory(step, stack.owners, draft, around), *prepared],
-        'groups': (), 'capabilities': CAPABILITIES, 'seccomp': True, 'own_proc': True, 'privileged': False,
+        'argv': step.argv,
+        'env': {**around.proxies, **step.env, **{k: os.fsdecode(v) for k, v in variables.items()}},
+        'cwd': step.cwd,
+        'root': root,
+        'mounts': [*_in_memory(step, stack.owners, draft, around), *prepared],
+        'groups': (),
+        'capabilities': CAPABILITIES,
+        'seccomp': True,
+        'own_proc': True,
+        'privileged': False,
         'read_only_root': False,
-    }  # fmt: skip
+    }
     offline = step.offline or around.offline
     namespaces = kernel.CLONE_NEWPID | kernel.CLONE_NEWUTS | kernel.CLONE_NEWIPC | kernel.CLONE_NEWNET * offline
     stubs, links = forked(partial(_be_first, spec, stack.owners, offline=offline), namespaces)

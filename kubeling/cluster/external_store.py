@@ -82,10 +82,11 @@ async def describe(url: str, env: Env) -> str:
     async with contextlib.aclosing(EtcdMembers(urlsplit(url), env)) as asked:
         members = await asked.reports()
     rows = [
-        (m['address'], 'unknown', '', '', m['error']) if 'error' in m
+        (m['address'], 'unknown', '', '', m['error'])
+        if 'error' in m
         else (m['address'], m['role'], m['version'], f'{m["db_used_bytes"] / 1e6:.1f} MB', ', '.join(m['alarms']))
         for m in members
-    ]  # fmt: skip
+    ]
     table = aligned([('ETCD', 'ROLE', 'VERSION', 'DATA', 'PROBLEMS'), *rows])
     try:
         async with connected(url, env) as etcd:

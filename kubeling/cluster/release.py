@@ -27,15 +27,21 @@ def release_options(command: Command, release: str = f'A new cluster: {DEFAULT.r
     """Adds the three options. `take_wish` collects them."""
     options = (
         click.option(
-            '--runtime-config', metavar='API=BOOL,...', multiple=True, callback=_items,
+            '--runtime-config',
+            metavar='API=BOOL,...',
+            multiple=True,
+            callback=_items,
             help="APIs to turn on or off: api/all, GROUP/VERSION or GROUP/VERSION/RESOURCE; '' clears the list.",
         ),
         click.option(
-            '--feature-gates', metavar='NAME=BOOL,...', multiple=True, callback=_items,
+            '--feature-gates',
+            metavar='NAME=BOOL,...',
+            multiple=True,
+            callback=_items,
             help="Gates that differ from the release's defaults; '' clears the list.",
         ),
         click.option('--kubernetes-version', metavar='1.NN', help=f'The release of Kubernetes to serve. {release}'),
-    )  # fmt: skip
+    )
     for option in options:
         command = option(command)
     return command

@@ -148,16 +148,22 @@ class Access(Assertions):
 
     async def _token_of(self, namespace: str, name: str) -> str:
         request = {
-            'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenRequest', 'metadata': {'namespace': namespace},
+            'apiVersion': 'authentication.k8s.io/v1',
+            'kind': 'TokenRequest',
+            'metadata': {'namespace': namespace},
             'spec': {'expirationSeconds': TOKEN_S},
-        }  # fmt: skip
+        }
         answer = await self._tester.create(SERVICEACCOUNTS, request, subresource='token', name=name)
         return str(answer['status']['token'])
 
     def image(
-        self, name: str, function: Callable[[scripts.Container], Any] | None = None, *, pull_error: str = '',
+        self,
+        name: str,
+        function: Callable[[scripts.Container], Any] | None = None,
+        *,
+        pull_error: str = '',
         **script: object,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Define what new containers of an image do: a function, a script such as `run_for='5s'`, or both."""
         if self._shape.pods != 'simulated':
             raise UsageError('image() needs simulated pods; a process pod runs a function as py://module:function')

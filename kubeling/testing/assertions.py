@@ -26,9 +26,14 @@ from kubeling.testing.objects import Objects
 Target = str | Callable[[], Any]
 LINES_SHOWN = 8
 DERIVED = (
-    'events/*', 'serviceaccounts/*/default', 'configmaps/*/kube-root-ca.crt', 'endpoints/*', 'ipaddresses.*',
-    'apiservices.apiregistration.k8s.io/*', f'leases.*/kube-system/{CATCH_UP_LEASE}',
-)  # fmt: skip
+    'events/*',
+    'serviceaccounts/*/default',
+    'configmaps/*/kube-root-ca.crt',
+    'endpoints/*',
+    'ipaddresses.*',
+    'apiservices.apiregistration.k8s.io/*',
+    f'leases.*/kube-system/{CATCH_UP_LEASE}',
+)
 """Objects that Kubernetes itself makes and removes without owner references."""
 
 
@@ -53,9 +58,14 @@ class Assertions(Objects):
 
     @awaited
     async def eventually(
-        self, target: Target, condition: Condition = 'exists', *, within: Duration = '60s', selector: str = '',
+        self,
+        target: Target,
+        condition: Condition = 'exists',
+        *,
+        within: Duration = '60s',
+        selector: str = '',
         namespace: str | None = None,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         """Wait until the condition holds. Returns the object, the list, or the function's result.
 
         target:     `KIND/NAME`, `KIND` for all objects that `selector` matches, or a function without arguments.
@@ -72,9 +82,14 @@ class Assertions(Objects):
 
     @awaited
     async def never(
-        self, target: Target, condition: Condition = 'exists', *, within: Duration = '60s', selector: str = '',
+        self,
+        target: Target,
+        condition: Condition = 'exists',
+        *,
+        within: Duration = '60s',
+        selector: str = '',
         namespace: str | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Let the time pass, and fail as soon as the condition holds. The arguments are those of `eventually`."""
         __tracebackhide__ = True
         seen, limit_s, began = Expectation(), seconds(within), self.clock.monotonic()
@@ -146,9 +161,14 @@ class Assertions(Objects):
 
     @awaited
     async def settles(
-        self, target: str = '', *, quiet: Duration = '30s', within: Duration = '5m', max_writes: int = 100,
+        self,
+        target: str = '',
+        *,
+        quiet: Duration = '30s',
+        within: Duration = '5m',
+        max_writes: int = 100,
         namespace: str | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Wait until nothing was written for `quiet`. Fails if writes go on after `within`, or at a hot loop.
 
         target:      `KIND` or `KIND/NAME`. By default all objects count, except events, leases and nodes.

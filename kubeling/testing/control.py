@@ -65,13 +65,20 @@ class Api(Machine):
 
     async def _listen(self) -> None:
         listener = Listener(
-            self._handle, keepalive_timeout=NEVER_S, max_line_size=HEAD_BYTES_MAX, max_field_size=HEADER_BYTES_MAX,
-            access_log=None, request_s=NEVER_S,
-        )  # fmt: skip
+            self._handle,
+            keepalive_timeout=NEVER_S,
+            max_line_size=HEAD_BYTES_MAX,
+            max_field_size=HEADER_BYTES_MAX,
+            access_log=None,
+            request_s=NEVER_S,
+        )
         real = await asyncio.get_running_loop().create_server(
-            listener, sock=self._world.site.socket.dup(), ssl=tls_context(self.server.config, self.env),
-            backlog=BACKLOG, ssl_handshake_timeout=NEVER_S,
-        )  # fmt: skip
+            listener,
+            sock=self._world.site.socket.dup(),
+            ssl=tls_context(self.server.config, self.env),
+            backlog=BACKLOG,
+            ssl_handshake_timeout=NEVER_S,
+        )
         try:
             with closing(real), closing(await self.env.net.listen(listener, *API)):
                 self.ready.set()

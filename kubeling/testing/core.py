@@ -54,15 +54,26 @@ class Cluster(Access):
     """`async with Cluster() as cluster`, or `with Cluster() as cluster` and no `await` in synchronous code."""
 
     def __init__(
-        self, *, nodes: int | None = None, stores: int = 1, time: Literal['virtual', 'real'] | None = None,
-        pods: Literal['simulated', 'process'] = 'simulated', seed: int | None = None,
-        controllers: Sequence[str] = ('*',), start: datetime | None = None, skip_idle: bool = True,
-        settings: Mapping[str, Mapping[str, Any]] | None = None, snapshot: Snapshot | None = None,
-        patch_time: bool = False, allow_unmatched: Sequence[str] = (),
-        pod_network: Literal['loopback', 'private'] | None = None, kubernetes: str = '',
-        devices: str | Sequence[str | Mapping[str, Any]] = (), from_file: str | os.PathLike[str] | None = None,
+        self,
+        *,
+        nodes: int | None = None,
+        stores: int = 1,
+        time: Literal['virtual', 'real'] | None = None,
+        pods: Literal['simulated', 'process'] = 'simulated',
+        seed: int | None = None,
+        controllers: Sequence[str] = ('*',),
+        start: datetime | None = None,
+        skip_idle: bool = True,
+        settings: Mapping[str, Mapping[str, Any]] | None = None,
+        snapshot: Snapshot | None = None,
+        patch_time: bool = False,
+        allow_unmatched: Sequence[str] = (),
+        pod_network: Literal['loopback', 'private'] | None = None,
+        kubernetes: str = '',
+        devices: str | Sequence[str | Mapping[str, Any]] = (),
+        from_file: str | os.PathLike[str] | None = None,
         trust: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """
         nodes:      2 by default.
         time:       virtual by default, but real with process pods or under `asyncio.run`.
@@ -79,9 +90,19 @@ class Cluster(Access):
         trust:      as `kctl cluster up --trust`.
         """
         shape = Shape(
-            2 if nodes is None else nodes, stores, time, pods, controllers, start, skip_idle, settings or {},
-            patch_time, pod_network or 'loopback', kubernetes, devices,
-        )  # fmt: skip
+            2 if nodes is None else nodes,
+            stores,
+            time,
+            pods,
+            controllers,
+            start,
+            skip_idle,
+            settings or {},
+            patch_time,
+            pod_network or 'loopback',
+            kubernetes,
+            devices,
+        )
         if from_file is not None:
             from kubeling.testing.saved import shaped  # noqa: PLC0415 — most tests have no file
 

@@ -89,9 +89,12 @@ class Expectation:
         changes: asyncio.Queue[tuple[Obj | None, Obj | None]] = asyncio.Queue()
         named = bool(wanted.name)
         informer = Informer(
-            client, wanted.resource, namespace=wanted.namespace, label_selector=wanted.selector,
+            client,
+            wanted.resource,
+            namespace=wanted.namespace,
+            label_selector=wanted.selector,
             field_selector=f'metadata.name={wanted.name}' * named,
-        )  # fmt: skip
+        )
         holds = self._check(condition, named=named, every=every)
         running = tasks.start_detached('assertion', informer.run())
         try:

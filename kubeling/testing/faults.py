@@ -41,9 +41,17 @@ class ApiFaults:
         self._added: list[Fault] = []
 
     def add(
-        self, *, status: int = 0, applied: bool = False, delay: Duration = 0, watch: WatchFault | None = None,
-        probability: float = 1.0, skip: int = 0, count: int | None = None, **selection: Unpack[Filter],
-    ) -> Fault:  # fmt: skip
+        self,
+        *,
+        status: int = 0,
+        applied: bool = False,
+        delay: Duration = 0,
+        watch: WatchFault | None = None,
+        probability: float = 1.0,
+        skip: int = 0,
+        count: int | None = None,
+        **selection: Unpack[Filter],
+    ) -> Fault:
         """Add a fault rule. `kapi.faults.rule.Rule` describes the arguments."""
         server = self._server()
         with as_usage():

@@ -24,9 +24,12 @@ from kubeling.testing.errors import CommandFailed
 WORD_S = 120.0
 """Longest time for one command."""
 _USUAL: Mapping[str, object] = {
-    'nodes': 1, 'pod-network': LOOPBACK, 'kubernetes-version': DEFAULT.release, 'feature-gates': '',
+    'nodes': 1,
+    'pod-network': LOOPBACK,
+    'kubernetes-version': DEFAULT.release,
+    'feature-gates': '',
     'runtime-config': '',
-}  # fmt: skip
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,9 +69,15 @@ class LocalCluster:
 
 @contextlib.contextmanager
 def local_cluster(
-    *, nodes: int | None = None, stores: int = 1, pod_network: str | None = None, flags: Sequence[str] = (),
-    kubernetes: str = '', from_file: str | os.PathLike[str] | None = None, trust: bool = False,
-) -> Iterator[LocalCluster]:  # fmt: skip
+    *,
+    nodes: int | None = None,
+    stores: int = 1,
+    pod_network: str | None = None,
+    flags: Sequence[str] = (),
+    kubernetes: str = '',
+    from_file: str | os.PathLike[str] | None = None,
+    trust: bool = False,
+) -> Iterator[LocalCluster]:
     """Start a cluster, and delete it at the end of the block.
 
     nodes:       1 by default.

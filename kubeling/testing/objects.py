@@ -144,9 +144,14 @@ class Objects:
 
     @awaited
     async def patch(
-        self, target: str, patch: Any, *, namespace: str | None = None, subresource: str | None = None,
+        self,
+        target: str,
+        patch: Any,
+        *,
+        namespace: str | None = None,
+        subresource: str | None = None,
         type: PatchKind = 'merge',
-    ) -> Obj:  # fmt: skip
+    ) -> Obj:
         resource, name, scope = await self._one(target, namespace)
         result = await self._tester.patch(resource, name, patch, scope, kind=type, subresource=subresource)
         if isinstance(patch, dict) and result.get('kind') == resource.kind:

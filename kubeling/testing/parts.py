@@ -137,10 +137,15 @@ class Parts:
         cache = Cache(MemoryStorage(urlsplit(''), nowhere), nowhere)
         cache.copy_from(self.api.server.cache)
         return Snapshot(
-            world.clock.now(), world.site.simulated_shape(), cache, {n: s.save() for n, s in self.stores.items()},
-            {name: node.save(cache) for name, node in self.nodes.items()}, dict(world.programs), namespace,
+            world.clock.now(),
+            world.site.simulated_shape(),
+            cache,
+            {n: s.save() for n, s in self.stores.items()},
+            {name: node.save(cache) for name, node in self.nodes.items()},
+            dict(world.programs),
+            namespace,
             Seen().update(seen),
-        )  # fmt: skip
+        )
 
     async def close(self) -> None:
         """Stop the components, clients before their servers."""

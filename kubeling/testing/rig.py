@@ -51,9 +51,10 @@ class VirtualNode:
         pool.set_cidr('127.64.9.0/24')
         self.statuses = _fake(push=self._push, finish_unknown=self._forget, sent=self._sent)
         informer = _fake(
-            synced=_done, on_change=self._handlers.append,
+            synced=_done,
+            on_change=self._handlers.append,
             store=_fake(get=self.pods.get, list=lambda: list(self.pods.values())),
-        )  # fmt: skip
+        )
         mirrors = _fake(keep=lambda pod: None, drop=lambda pod: None, settle=lambda: None)
         objects = _fake(
             read=self._read,
@@ -63,10 +64,19 @@ class VirtualNode:
             services=lambda namespace, own_network: (),
         )
         self.host = Host(
-            self.env, 'n', '127.0.0.1', self.drivers, pool,
-            Checkpoints(self.env, root), objects, self.statuses, _fake(event=self._event),
-            ImageStore(self.env, root / 'images', **images), ALLOCATABLE, lambda: self.node,
-        )  # fmt: skip
+            self.env,
+            'n',
+            '127.0.0.1',
+            self.drivers,
+            pool,
+            Checkpoints(self.env, root),
+            objects,
+            self.statuses,
+            _fake(event=self._event),
+            ImageStore(self.env, root / 'images', **images),
+            ALLOCATABLE,
+            lambda: self.node,
+        )
         self.host.release.set(gates)
         self.workers = Workers()
         self.manager = PodManager(
@@ -97,9 +107,11 @@ class VirtualNode:
         meta = {'name': name, 'namespace': 'default', 'uid': f'u{self._serial}', 'annotations': annotations}
         containers = spec.pop('containers', None) or [{'name': 'c', 'image': 'busybox'}]
         pod = {
-            'apiVersion': 'v1', 'kind': 'Pod', 'metadata': meta,
+            'apiVersion': 'v1',
+            'kind': 'Pod',
+            'metadata': meta,
             'spec': {'containers': containers, 'nodeName': 'n', 'terminationGracePeriodSeconds': 30, **spec},
-        }  # fmt: skip
+        }
         self.write(pod)
         return pod
 

@@ -49,17 +49,22 @@ def shaped(
             consent.require(saved, [*consent.of_sizes(saved), *consent.of_nodes(own.nodes * (nodes is None), 0)])
         choice = index.choice.after(Wish(shape.kubernetes or None))
     defaults: dict[str, dict[str, object]] = {
-        'api': {'feature_gates': choice.feature_gates, 'runtime_config': choice.runtime_config}, 'node': {},
-    }  # fmt: skip
+        'api': {'feature_gates': choice.feature_gates, 'runtime_config': choice.runtime_config},
+        'node': {},
+    }
     if shape.pods == 'process':
         for values in defaults.values():
             values['machine_programs'] = own.machine_programs if trust else 'refuse'
     settings = {**shape.settings, **{role: {**defaults[role], **shape.settings.get(role, {})} for role in defaults}}
     return replace(
-        shape, nodes=own.nodes if nodes is None else nodes, pod_network=pod_network or own.pod_network,
-        kubernetes=choice.release, devices=shape.devices or own.devices, settings=settings,
+        shape,
+        nodes=own.nodes if nodes is None else nodes,
+        pod_network=pod_network or own.pod_network,
+        kubernetes=choice.release,
+        devices=shape.devices or own.devices,
+        settings=settings,
         from_file=Source(path.absolute(), trust, index.time),
-    )  # fmt: skip
+    )
 
 
 async def load(world: World, storage: Storage, env: Env) -> set[str]:
@@ -71,16 +76,23 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
     assert shape.from_file is not None
     api, manager, has_processes = site.api_config(), site.manager_config(), shape.pods == 'process' and shape.nodes > 0
     node = site.node_config('node-1') if has_processes else None
-    ranges = Ranges.model_validate({
-        'pods': manager.cluster_cidr, 'services': api.service_cidr, 'balancers': manager.load_balancer_cidr,
-        'nodes': '{}.{}.0.0/16'.format(*node.listen.split('.')) if node else SIMULATED_NODES,
-    })  # fmt: skip
+    ranges = Ranges.model_validate(
+        {
+            'pods': manager.cluster_cidr,
+            'services': api.service_cidr,
+            'balancers': manager.load_balancer_cidr,
+            'nodes': '{}.{}.0.0/16'.format(*node.listen.split('.')) if node else SIMULATED_NODES,
+        }
+    )
     with _opened(shape.from_file.path) as saved:
         saved.verify(() if node else [saved.index.objects])
         inspector = consent.Inspector(
-            saved.index.choice, has_processes, shape.pod_network == 'private', api.machine_programs == 'allow',
+            saved.index.choice,
+            has_processes,
+            shape.pod_network == 'private',
+            api.machine_programs == 'allow',
             has_namespaces=not has_processes or ids_of_new_nodes() is not None,
-        )  # fmt: skip
+        )
         store = (saved.index.store, node.volume_store) if node else (SIMULATED, Path('/simulated'))
         place = Place(ranges, shape.node_names, 0, *store, Authority(site.folder / 'pki', Env.real()))
         copy = Copy(saved, place, None if shape.from_file.trust else inspector, env)

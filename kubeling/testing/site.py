@@ -87,10 +87,13 @@ class Site:
         server = {'server': self.url, 'certificate-authority-data': base64.b64encode(self.authority).decode()}
         context = {'cluster': 'test', 'user': 'test', 'namespace': namespace}
         document = {
-            'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'kubeling-test',
-            'clusters': [{'name': 'test', 'cluster': server}], 'users': [{'name': 'test', 'user': {'token': token}}],
+            'apiVersion': 'v1',
+            'kind': 'Config',
+            'current-context': 'kubeling-test',
+            'clusters': [{'name': 'test', 'cluster': server}],
+            'users': [{'name': 'test', 'user': {'token': token}}],
             'contexts': [{'name': 'kubeling-test', 'context': context}],
-        }  # fmt: skip
+        }
         Env.real().disk.replace(self.folder / name, orjson.dumps(document, option=orjson.OPT_INDENT_2), sync=False)
         return self.folder / name
 
@@ -127,14 +130,20 @@ class Site:
         pki, unused = self._pki, self.folder / 'kubeconfig'
         found: dict[str, dict[str, Any]] = {
             'api-1': {
-                'listen': f'{API[0]}:{API[1]}', 'tls_cert': pki / 'api-1.crt', 'tls_key': pki / 'api-1.key',
-                'client_ca': pki / 'ca.crt', 'service_account_signing_key_file': pki / 'sa.key', 'addons': True,
+                'listen': f'{API[0]}:{API[1]}',
+                'tls_cert': pki / 'api-1.crt',
+                'tls_key': pki / 'api-1.key',
+                'client_ca': pki / 'ca.crt',
+                'service_account_signing_key_file': pki / 'sa.key',
+                'addons': True,
             },
             'manager-1': {
-                'kubeconfig': unused, 'identity': 'manager-1', 'cluster_signing_cert_file': pki / 'ca.crt',
+                'kubeconfig': unused,
+                'identity': 'manager-1',
+                'cluster_signing_cert_file': pki / 'ca.crt',
                 'cluster_signing_key_file': pki / 'ca.key',
             },
-        }  # fmt: skip
+        }
         if self._shape.pod_network == PRIVATE:
             found['api-1']['service_cidr'], found['manager-1']['cluster_cidr'] = SERVICE_CIDR, CLUSTER_CIDR
         for n, name in enumerate(self._shape.node_names, 1):

@@ -55,9 +55,13 @@ class World:
     def env(self, address: str) -> Env:
         rng = random.Random(f'{self.seed}/{address}')  # noqa: S311
         return Env(
-            self.clock, rng, InlineDisk(), Network(self, address), RealProcesses(),
+            self.clock,
+            rng,
+            InlineDisk(),
+            Network(self, address),
+            RealProcesses(),
             lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)),
-        )  # fmt: skip
+        )
 
     def client(self, env: Env, token: str, user_agent: str, ledger: Ledger | None = None) -> Client:
         """A client of the cluster's API. `ledger` is given for the clients of the test itself."""

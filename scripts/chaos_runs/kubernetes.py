@@ -90,9 +90,17 @@ async def _start_kubernetes(side: Side, cluster: Cluster) -> None:
     start_api_server(side, servers, '--etcd-compaction-interval=1m')
     await asyncio.to_thread(side.wait_until_ready)
     side.start(
-        'manager', manager, '--kubeconfig', side.kubeconfig, '--secure-port=0', '--leader-elect=false',
-        '--root-ca-file', side.authority.file, '--service-account-private-key-file', side.token_key,
-    )  # fmt: skip
+        'manager',
+        manager,
+        '--kubeconfig',
+        side.kubeconfig,
+        '--secure-port=0',
+        '--leader-elect=false',
+        '--root-ca-file',
+        side.authority.file,
+        '--service-account-private-key-file',
+        side.token_key,
+    )
 
 
 async def _states(cluster: Cluster, churn: Churn, truth: list[Change]) -> list[dict[str, int]]:

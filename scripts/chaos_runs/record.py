@@ -120,9 +120,11 @@ def judge(record: Record, states: Sequence[State]) -> dict[str, int]:
     """Count the acknowledged writes, and what is lost or wrong. Every figure but the first must be 0."""
     there = states[0]
     lost = sum(
-        1 for state in states for key, (value, revision) in record.acknowledged.items()
+        1
+        for state in states
+        for key, (value, revision) in record.acknowledged.items()
         if state.get(key, (b'', 0, 0))[:2] != (value, revision)
-    )  # fmt: skip
+    )
     written = {(revision, key) for key, (_, revision, _) in there.items() if key != COUNTER}
     seen = set(record.seen)
     counter = int(there[COUNTER][0])

@@ -101,10 +101,16 @@ def _log(side: Side) -> str:
 def _start(side: Side) -> None:
     authority, servers = side.authority, load(side.kubeconfig, Env.real()).servers
     more = (
-        '--use-service-account-credentials', '--service-account-private-key-file', side.token_key,
-        '--root-ca-file', authority.file, '--cluster-signing-cert-file', authority.file,
-        '--cluster-signing-key-file', authority.file.with_suffix('.key'),
-    )  # fmt: skip
+        '--use-service-account-credentials',
+        '--service-account-private-key-file',
+        side.token_key,
+        '--root-ca-file',
+        authority.file,
+        '--cluster-signing-cert-file',
+        authority.file,
+        '--cluster-signing-key-file',
+        authority.file.with_suffix('.key'),
+    )
     for name, leaf in PROGRAMS.items():
         path = side.folder / f'{name}.kubeconfig'
         path.write_bytes(kubeconfig(servers, authority.certificate_pem, *authority.issue(leaf), leaf.user))

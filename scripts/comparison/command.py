@@ -93,9 +93,17 @@ def _publish(options: argparse.Namespace, report: Report, release: str, version:
     flags = f'--seed {" ".join(map(str, options.seed))} --requests {options.requests}'
     flags += ' --corpus DIR' * bool(options.corpus) + f' --emulate {options.emulate}' * bool(options.emulate)
     lines = [
-        release, '', f'The real server was kube-apiserver {version}.', '',
-        '```sh', f'./scripts/twin {flags} --write', '```', '', *report.table(), '',
-    ]  # fmt: skip
+        release,
+        '',
+        f'The real server was kube-apiserver {version}.',
+        '',
+        '```sh',
+        f'./scripts/twin {flags} --write',
+        '```',
+        '',
+        *report.table(),
+        '',
+    ]
     start, *sections = DOCUMENT.read_text().split(HEADING)
     kept = [section for section in sections if not section.startswith(release)]
     DOCUMENT.write_text(HEADING.join([start, *sorted([*kept, '\n'.join(lines)])]))

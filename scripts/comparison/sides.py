@@ -128,10 +128,22 @@ def _gate_flags(gates: Gates) -> list[str]:
 def _start_real(side: Side) -> None:
     clients, peers = (f'http://127.0.0.1:{free_port()}' for _ in range(2))
     side.start(
-        'etcd', side.program('etcd'), '--data-dir', side.folder / 'etcd', '--unsafe-no-fsync',
-        '--listen-client-urls', clients, '--advertise-client-urls', clients,
-        '--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers, '--initial-cluster', f'default={peers}',
-    )  # fmt: skip
+        'etcd',
+        side.program('etcd'),
+        '--data-dir',
+        side.folder / 'etcd',
+        '--unsafe-no-fsync',
+        '--listen-client-urls',
+        clients,
+        '--advertise-client-urls',
+        clients,
+        '--listen-peer-urls',
+        peers,
+        '--initial-advertise-peer-urls',
+        peers,
+        '--initial-cluster',
+        f'default={peers}',
+    )
     start_api_server(side, clients, '--emulated-version', side.gates.release, *_gate_flags(side.gates))
 
 
@@ -142,25 +154,70 @@ def start_api_server(side: Side, etcd_servers: str, *flags: str) -> None:
     public = load_pem_private_key(side.token_key.read_bytes(), None).public_key()
     verifying.write_bytes(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
     side.start(
-        'api', side.program('kube-apiserver'), '--etcd-servers', etcd_servers, '--secure-port', str(port),
-        '--bind-address', '127.0.0.1', '--advertise-address', '127.0.0.1', '--endpoint-reconciler-type', 'none',
-        '--tls-cert-file', certificate, '--tls-private-key-file', key, '--client-ca-file', side.authority.file,
-        '--service-account-key-file', verifying, '--service-account-signing-key-file', side.token_key,
-        '--service-account-issuer', ISSUER, '--service-cluster-ip-range', SERVICE_CIDR,
-        '--authorization-mode', 'Node,RBAC', '--enable-admission-plugins', 'NodeRestriction', '--allow-privileged',
+        'api',
+        side.program('kube-apiserver'),
+        '--etcd-servers',
+        etcd_servers,
+        '--secure-port',
+        str(port),
+        '--bind-address',
+        '127.0.0.1',
+        '--advertise-address',
+        '127.0.0.1',
+        '--endpoint-reconciler-type',
+        'none',
+        '--tls-cert-file',
+        certificate,
+        '--tls-private-key-file',
+        key,
+        '--client-ca-file',
+        side.authority.file,
+        '--service-account-key-file',
+        verifying,
+        '--service-account-signing-key-file',
+        side.token_key,
+        '--service-account-issuer',
+        ISSUER,
+        '--service-cluster-ip-range',
+        SERVICE_CIDR,
+        '--authorization-mode',
+        'Node,RBAC',
+        '--enable-admission-plugins',
+        'NodeRestriction',
+        '--allow-privileged',
         *flags,
-    )  # fmt: skip
+    )
 
 
 def _start_ours(side: Side, service_cidr: str) -> None:
     port, certificate, key = side.serving()
     side.start(
-        'api', sys.executable, '-m', 'kapi', '--storage', 'memory://', '--listen', f'127.0.0.1:{port}',
-        '--tls-cert', certificate, '--tls-key', key, '--client-ca', side.authority.file,
-        '--service-account-signing-key-file', side.token_key, '--service-account-issuer', ISSUER,
-        '--service-cidr', service_cidr, '--history-retention-s', '0',
-        '--kubernetes-version', side.gates.release, *_gate_flags(side.gates),
-    )  # fmt: skip
+        'api',
+        sys.executable,
+        '-m',
+        'kapi',
+        '--storage',
+        'memory://',
+        '--listen',
+        f'127.0.0.1:{port}',
+        '--tls-cert',
+        certificate,
+        '--tls-key',
+        key,
+        '--client-ca',
+        side.authority.file,
+        '--service-account-signing-key-file',
+        side.token_key,
+        '--service-account-issuer',
+        ISSUER,
+        '--service-cidr',
+        service_cidr,
+        '--history-retention-s',
+        '0',
+        '--kubernetes-version',
+        side.gates.release,
+        *_gate_flags(side.gates),
+    )
 
 
 def service_cidr(side: Side) -> str:

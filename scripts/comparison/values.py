@@ -17,9 +17,16 @@ from scripts.comparison.compare import ABSENT, Path, dotted
 from scripts.comparison.shapes import ANY_KEY, Shape
 
 _PLAUSIBLE = {
-    'string': 'a', 'integer': 1, 'number': 1.5, 'boolean': True, 'quantity': '1', 'int-or-string': 1, 'bytes': 'YQ==',
-    'time': '2020-01-02T03:04:05Z', 'any': {'a': 1},
-}  # fmt: skip
+    'string': 'a',
+    'integer': 1,
+    'number': 1.5,
+    'boolean': True,
+    'quantity': '1',
+    'int-or-string': 1,
+    'bytes': 'YQ==',
+    'time': '2020-01-02T03:04:05Z',
+    'any': {'a': 1},
+}
 _TRIED: dict[str, tuple[Any, ...]] = {
     'string': ('', 'b', 'Not Valid!', 'a' * 64, 'a' * 300),
     'integer': (0, -1, 2, 101, 65536, 2**31 - 1, 2**31),

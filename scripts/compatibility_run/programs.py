@@ -34,12 +34,16 @@ class Program:
 PROGRAMS = (
     Program('Helm', 'helm.sh', 'install with CRD and hook, test, upgrade, failed upgrade, rollback, uninstall', HELM),
     Program(
-        'client-node', 'client_node.sh', 'create, patch, conflict, server-side apply, informer, logs, exec, delete',
+        'client-node',
+        'client_node.sh',
+        'create, patch, conflict, server-side apply, informer, logs, exec, delete',
         'npm install --silent --ignore-scripts --no-audit --prefix . @kubernetes/client-node@1',  # 2 fails on Node 20
     ),
     Program('Dagster Pipes', 'dagster.sh', 'an asset runs in a pod and reports through its log', f'{PIP} dagster-k8s'),
     Program(
-        'Patroni', 'patroni.sh', 'two PostgreSQL pods: election in Endpoints, replication, failover',
+        'Patroni',
+        'patroni.sh',
+        'two PostgreSQL pods: election in Endpoints, replication, failover',
         f'"$(pg_config --bindir)/postgres" --version; {PIP} patroni psycopg',
     ),
-)  # fmt: skip
+)

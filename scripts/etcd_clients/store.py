@@ -35,10 +35,14 @@ class Store:
     def start(self, port: int) -> None:
         url, peer = f'http://127.0.0.1:{port}', self._peers[port]
         flags = {
-            'name': port, 'data-dir': self.folder / str(port), 'listen-client-urls': url, 'advertise-client-urls': url,
-            'listen-peer-urls': peer, 'initial-advertise-peer-urls': peer,
+            'name': port,
+            'data-dir': self.folder / str(port),
+            'listen-client-urls': url,
+            'advertise-client-urls': url,
+            'listen-peer-urls': peer,
+            'initial-advertise-peer-urls': peer,
             'initial-cluster': ','.join(f'{name}={address}' for name, address in self._peers.items()),
-        }  # fmt: skip
+        }
         argv = [*self._command, *(f'--{flag}={value}' for flag, value in flags.items())]
         with (self.folder / f'store-{port}.log').open('ab') as log:
             self._processes[port] = subprocess.Popen(argv, stdout=log, stderr=log)

@@ -35,14 +35,15 @@ SPECIAL: dict[str, tuple[str, Json]] = {
     f'{META}.FieldsV1': ('R', _OBJECT),
     'k8s.io/apimachinery/pkg/api/resource.Quantity': ('Q', {'oneOf': [_TEXT, {'type': 'number'}]}),
     'k8s.io/apimachinery/pkg/util/intstr.IntOrString': (
-        'I', {'format': 'int-or-string', 'oneOf': [{'type': 'integer'}, _TEXT]},
+        'I',
+        {'format': 'int-or-string', 'oneOf': [{'type': 'integer'}, _TEXT]},
     ),
     'k8s.io/apimachinery/pkg/runtime.RawExtension': ('R', _OBJECT),
     f'{EXTENSIONS}.JSON': ('R', {}),
     f'{EXTENSIONS}.JSONSchemaPropsOrArray': ('A', {}),
     f'{EXTENSIONS}.JSONSchemaPropsOrBool': ('B', {}),
     f'{EXTENSIONS}.JSONSchemaPropsOrStringArray': ('S', {}),
-}  # fmt: skip
+}
 """Types that write their own JSON: their shape and their schema."""
 SCALARS: dict[str, tuple[str, Json, Any]] = {
     'bool': ('b', {'type': 'boolean'}, False),

@@ -100,9 +100,12 @@ class Machine:
         assert self._holder is None, f'{self.name} is on'
         self._holder = subprocess.Popen(
             [*UNSHARE, 'sh', '-ec', INIT, 'init', self.name, self._lab.folder],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env={'PATH': PATH},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            env={'PATH': PATH},
             start_new_session=True,
-        )  # fmt: skip
+        )
         assert self._holder.stdout is not None
         if (line := self._holder.stdout.readline()) != b'booted\n':
             raise LabError(f'{self.name} did not boot: {line.decode()}')

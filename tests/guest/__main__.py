@@ -91,9 +91,15 @@ def main(arguments: list[str]) -> int:
         os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # its kernel and its processes only ever take turns
         status = 1
         with subprocess.Popen(
-            ['linux.uml', *BOOT.split(), f'init={init}'], cwd=directory, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors='replace', process_group=0,
-        ) as guest:  # fmt: skip
+            ['linux.uml', *BOOT.split(), f'init={init}'],
+            cwd=directory,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors='replace',
+            process_group=0,
+        ) as guest:
             try:
                 for line in guest.stdout or ():
                     print(line, end='', flush=True)

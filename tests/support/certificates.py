@@ -17,9 +17,16 @@ Key = ec.EllipticCurvePrivateKey
 DAY = timedelta(days=1)
 IS_CA = x509.BasicConstraints(ca=True, path_length=None)
 SIGNS_CERTIFICATES = x509.KeyUsage(
-    digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False, key_encipherment=False,
-    data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
-)  # fmt: skip
+    digital_signature=True,
+    key_cert_sign=True,
+    crl_sign=True,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 def new_key() -> Key:
@@ -55,9 +62,13 @@ def certificate(
     """
     now = datetime.now(UTC)
     builder = x509.CertificateBuilder(
-        subject if issuer is None else issuer, subject, key.public_key(), x509.random_serial_number(),
-        start or now - DAY, end or now + DAY,
-    )  # fmt: skip
+        subject if issuer is None else issuer,
+        subject,
+        key.public_key(),
+        x509.random_serial_number(),
+        start or now - DAY,
+        end or now + DAY,
+    )
     for extension in extensions:
         builder = builder.add_extension(extension, critical=False)
     for extension in critical:

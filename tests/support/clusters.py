@@ -57,10 +57,14 @@ class LocalCluster:
         home.mkdir(exist_ok=True)
         path = f'{Path(sys.executable).parent}:{os.environ["PATH"]}'
         return {
-            'PATH': path, 'HOME': str(home), 'KUBECONFIG': str(self.data / 'kubeconfig'),
-            'KAPI_AUDIT_LOG_PATH': str(self.data.parent / 'audit.log'), 'KAPI_AUDIT_POLICY_FILE': str(self._tell_all()),
-            **OFFLINE, **self.settings,
-        }  # fmt: skip
+            'PATH': path,
+            'HOME': str(home),
+            'KUBECONFIG': str(self.data / 'kubeconfig'),
+            'KAPI_AUDIT_LOG_PATH': str(self.data.parent / 'audit.log'),
+            'KAPI_AUDIT_POLICY_FILE': str(self._tell_all()),
+            **OFFLINE,
+            **self.settings,
+        }
 
     def _tell_all(self) -> Path:
         """Write an audit policy that records all it may, for the search for secrets after the run."""
@@ -71,9 +75,15 @@ class LocalCluster:
 
     def run(self, *argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(
-            argv, cwd=ROOT, env=self.environment, input=stdin, capture_output=True, text=True, check=False,
+            argv,
+            cwd=ROOT,
+            env=self.environment,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            check=False,
             timeout=COMMAND_TIMEOUT_S,
-        )  # fmt: skip
+        )
         if check and done.returncode != 0:
             raise AssertionError(f'{" ".join(argv)}: exit code {done.returncode}\n{done.stdout}\n{done.stderr}')
         return done

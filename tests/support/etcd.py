@@ -44,12 +44,19 @@ class Etcd:
 
     def start(self, n: int) -> None:
         argv = [
-            'etcd', f'--name={n}', f'--data-dir={self.folder}/{n}', '--bcrypt-cost=4', *self._flags,
-            f'--listen-client-urls={self._urls[n]}', f'--advertise-client-urls={self._urls[n]}',
-            f'--listen-peer-urls={self._peers[n]}', f'--initial-advertise-peer-urls={self._peers[n]}',
+            'etcd',
+            f'--name={n}',
+            f'--data-dir={self.folder}/{n}',
+            '--bcrypt-cost=4',
+            *self._flags,
+            f'--listen-client-urls={self._urls[n]}',
+            f'--advertise-client-urls={self._urls[n]}',
+            f'--listen-peer-urls={self._peers[n]}',
+            f'--initial-advertise-peer-urls={self._peers[n]}',
             '--initial-cluster=' + ','.join(f'{i}={peer}' for i, peer in enumerate(self._peers)),
-            '--heartbeat-interval=50', '--election-timeout=500',
-        ]  # fmt: skip
+            '--heartbeat-interval=50',
+            '--election-timeout=500',
+        ]
         with (self.folder / f'{n}.log').open('ab') as log:
             self.processes[n] = subprocess.Popen(argv, stdout=log, stderr=log)
 

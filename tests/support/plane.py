@@ -174,10 +174,11 @@ class Agent:
 
     def available(self, label: str) -> int:
         return sum(
-            p['metadata'].get('labels', {}).get('app') == label and not deleting(p)
+            p['metadata'].get('labels', {}).get('app') == label
+            and not deleting(p)
             and any(c['type'] == 'Ready' and c['status'] == 'True' for c in p.get('status', {}).get('conditions', ()))
             for p in self.pods.store.list()
-        )  # fmt: skip
+        )
 
     def poke(self) -> None:
         for key in self.pods.store:
@@ -213,9 +214,11 @@ class Agent:
         elif not bound and self.binds and not deleting(pod):
             named = {'name': meta['name'], 'namespace': meta['namespace']}
             binding = {
-                'apiVersion': 'v1', 'kind': 'Binding', 'metadata': named,
+                'apiVersion': 'v1',
+                'kind': 'Binding',
+                'metadata': named,
                 'target': {'apiVersion': 'v1', 'kind': 'Node', 'name': node_of(pod) or self.place(pod)},
-            }  # fmt: skip
+            }
             await self.client.create(PODS, binding, subresource='binding')
         elif bound and self._becomes_ready(pod):
             stamp = format_time(self.client.env.clock.wall())

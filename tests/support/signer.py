@@ -43,10 +43,16 @@ def request(**spec: Any) -> Obj:
     """A request with the names of upstream's conformance test."""
     uid = '12345678-1234-1234-1234-12345678901'
     given = {
-        'signerName': NAME, 'podName': 'test-pod', 'podUID': f'{uid}2', 'serviceAccountName': 'default',
-        'serviceAccountUID': f'{uid}3', 'nodeName': 'test-node', 'nodeUID': f'{uid}4', 'maxExpirationSeconds': 86400,
+        'signerName': NAME,
+        'podName': 'test-pod',
+        'podUID': f'{uid}2',
+        'serviceAccountName': 'default',
+        'serviceAccountUID': f'{uid}3',
+        'nodeName': 'test-node',
+        'nodeUID': f'{uid}4',
+        'maxExpirationSeconds': 86400,
         'stubPKCS10Request': base64.b64encode(generate('ED25519')[1]).decode(),
-    }  # fmt: skip
+    }
     return {'metadata': {'name': 'r', 'namespace': 'default'}, 'spec': given | spec}
 
 

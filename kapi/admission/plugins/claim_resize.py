@@ -30,9 +30,11 @@ class ClaimResize(Plugin):
             raise Forbidden.on(a.kind.resource, a.name, 'Only bound persistent volume claims can be expanded')
         if _class_of(a.obj) != _class_of(a.old) or not self._growing(_class_of(a.obj)):
             raise Forbidden.on(
-                a.kind.resource, a.name, 'only dynamically provisioned pvc can be resized and the storageclass that '
+                a.kind.resource,
+                a.name,
+                'only dynamically provisioned pvc can be resized and the storageclass that '
                 'provisions the pvc must support resize',
-            )  # fmt: skip
+            )
 
     def _growing(self, name: str) -> bool:
         """Whether the StorageClass exists and allows volume expansion."""

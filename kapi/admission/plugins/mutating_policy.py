@@ -37,9 +37,15 @@ class MutatingPolicies(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'CONNECT'})
 
     def __init__(
-        self, cache: Cache, find: Find, authz: Union, *, conform: Conform,
-        node: Callable[[Resource], Node], selection: Selection,
-    ) -> None:  # fmt: skip
+        self,
+        cache: Cache,
+        find: Find,
+        authz: Union,
+        *,
+        conform: Conform,
+        node: Callable[[Resource], Node],
+        selection: Selection,
+    ) -> None:
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
         self.configuration = self._policies.configuration
@@ -85,8 +91,11 @@ class MutatingPolicies(Plugin):
                 raise
             if bound.may_fail:
                 return False
-            raise denial(a, f"policy '{bound.name}' with binding '{bound.binding['metadata']['name']}' "
-                            f'denied request: {e}', 'Invalid') from None  # fmt: skip
+            raise denial(
+                a,
+                f"policy '{bound.name}' with binding '{bound.binding['metadata']['name']}' denied request: {e}",
+                'Invalid',
+            ) from None
         return a.obj != before
 
     def _mutate(self, a: Attributes, mutation: Obj, scope: Scope) -> None:

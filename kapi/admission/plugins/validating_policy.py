@@ -44,9 +44,15 @@ class ValidatingPolicies(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'DELETE', 'CONNECT'})
 
     def __init__(
-        self, cache: Cache, find: Find, authz: Union, *, checking: TypeChecking,
-        selection: Selection, gates: Gates,
-    ) -> None:  # fmt: skip
+        self,
+        cache: Cache,
+        find: Find,
+        authz: Union,
+        *,
+        checking: TypeChecking,
+        selection: Selection,
+        gates: Gates,
+    ) -> None:
         self._lists_all = gates.is_open('the audit log lists all failed validations')
         self._checking = checking
         self._authz = authz
@@ -99,9 +105,12 @@ class ValidatingPolicies(Plugin):
             a.warnings.append(f'Validation failed for {bound.title}: {broken.message}')
         if 'Audit' in actions:
             told = {
-                'message': broken.message, 'policy': bound.name, 'binding': bound.binding['metadata']['name'],
-                'expressionIndex': broken.index, 'validationActions': actions,
-            }  # fmt: skip
+                'message': broken.message,
+                'policy': bound.name,
+                'binding': bound.binding['metadata']['name'],
+                'expressionIndex': broken.index,
+                'validationActions': actions,
+            }
             listed = orjson.loads(a.annotations.get(FAILURES, '[]')) if self._lists_all else []
             if told not in listed and len(listed) < FAILURES_MAX:  # a policy may be evaluated again
                 a.annotations[FAILURES] = orjson.dumps([*listed, told]).decode()

@@ -63,9 +63,14 @@ class _Webhooks(Plugin):
     """The type of webhook, as audit annotations spell it."""
 
     def __init__(
-        self, cache: Cache, env: Env, client: WebhookClient, authz: Union, *,
+        self,
+        cache: Cache,
+        env: Env,
+        client: WebhookClient,
+        authz: Union,
+        *,
         selection: Selection,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._env = env
         self._client = client
         self._stored = cache.resource(f'/registry/{CONFIGURATION_GROUP}/{self.configured_by.lower()}s/')
@@ -143,9 +148,11 @@ def _denial(webhook: str, told: Obj) -> Denied:
     text = f'admission webhook "{webhook}" denied the request' + (f': {why}' if why else ' without explanation')
     details = told.get('details')
     return Denied(
-        text, reason=str(told.get('reason') or ''), details=details if isinstance(details, dict) else {},
+        text,
+        reason=str(told.get('reason') or ''),
+        details=details if isinstance(details, dict) else {},
         code=int(code or 0) if good else 400,
-    )  # fmt: skip
+    )
 
 
 class MutatingWebhooks(_Webhooks):
@@ -154,9 +161,15 @@ class MutatingWebhooks(_Webhooks):
     kind = 'mutation'
 
     def __init__(
-        self, cache: Cache, env: Env, client: WebhookClient, authz: Union, *,
-        selection: Selection, conform: Conform,
-    ) -> None:  # fmt: skip
+        self,
+        cache: Cache,
+        env: Env,
+        client: WebhookClient,
+        authz: Union,
+        *,
+        selection: Selection,
+        conform: Conform,
+    ) -> None:
         super().__init__(cache, env, client, authz, selection=selection)
         self._conform = conform
 

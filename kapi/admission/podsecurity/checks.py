@@ -53,9 +53,12 @@ CAPABILITIES = frozenset({
     'SETGID', 'SETPCAP', 'SETUID', 'SYS_CHROOT',
 })  # fmt: skip
 SELINUX_TYPES: dict[str, Version] = {
-    '': (1, 0), 'container_t': (1, 0), 'container_init_t': (1, 0), 'container_kvm_t': (1, 0),
+    '': (1, 0),
+    'container_t': (1, 0),
+    'container_init_t': (1, 0),
+    'container_kvm_t': (1, 0),
     'container_engine_t': (1, 31),
-}  # fmt: skip
+}
 """The allowed SELinux types, each with the version that first allowed it."""
 SYSCTLS: dict[str, Version] = {
     'kernel.shm_rmid_forced': (1, 0), 'net.ipv4.ip_local_port_range': (1, 0), 'net.ipv4.tcp_syncookies': (1, 0),
@@ -65,9 +68,19 @@ SYSCTLS: dict[str, Version] = {
     'net.ipv4.tcp_keepalive_probes': (1, 29), 'net.ipv4.tcp_rmem': (1, 32), 'net.ipv4.tcp_wmem': (1, 32),
     'net.ipv4.tcp_slow_start_after_idle': (1, 37), 'net.ipv4.tcp_notsent_lowat': (1, 37),
 }  # fmt: skip
-VOLUMES = frozenset({
-    'configMap', 'csi', 'downwardAPI', 'emptyDir', 'ephemeral', 'image', 'persistentVolumeClaim', 'projected', 'secret',
-})  # fmt: skip
+VOLUMES = frozenset(
+    {
+        'configMap',
+        'csi',
+        'downwardAPI',
+        'emptyDir',
+        'ephemeral',
+        'image',
+        'persistentVolumeClaim',
+        'projected',
+        'secret',
+    }
+)
 PROFILES = frozenset({'RuntimeDefault', 'Localhost'})
 """The allowed profile types of seccomp and AppArmor."""
 SECCOMP_FIELD: Version = (1, 19)
@@ -371,13 +384,20 @@ BASELINE: dict[Check, Version] = {
 }  # fmt: skip
 """Each check, and the version of the standards that brought it."""
 RESTRICTED: dict[Check, Version] = {
-    escalation: (1, 8), drop_all: (1, 22), proc_mount_restricted: (1, 35), volume_types: (1, 0), non_root: (1, 0),
-    not_user_zero: (1, 23), seccomp_restricted: (1, 19),
-}  # fmt: skip
+    escalation: (1, 8),
+    drop_all: (1, 22),
+    proc_mount_restricted: (1, 35),
+    volume_types: (1, 0),
+    non_root: (1, 0),
+    not_user_zero: (1, 23),
+    seccomp_restricted: (1, 19),
+}
 _REPLACES: dict[Check, Check] = {
-    drop_all: capabilities, seccomp_restricted: seccomp_baseline, volume_types: host_path,
+    drop_all: capabilities,
+    seccomp_restricted: seccomp_baseline,
+    volume_types: host_path,
     proc_mount_restricted: proc_mount,
-}  # fmt: skip
+}
 """Each check of the level restricted that replaces a weaker check of baseline."""
 
 

@@ -4,10 +4,18 @@ from __future__ import annotations
 
 from kcore.meta.objects import Obj, spec_of
 
-TEMPLATES = frozenset({
-    ('apps', 'deployments'), ('apps', 'replicasets'), ('apps', 'statefulsets'), ('apps', 'daemonsets'),
-    ('batch', 'jobs'), ('batch', 'cronjobs'), ('', 'replicationcontrollers'), ('', 'podtemplates'),
-})  # fmt: skip
+TEMPLATES = frozenset(
+    {
+        ('apps', 'deployments'),
+        ('apps', 'replicasets'),
+        ('apps', 'statefulsets'),
+        ('apps', 'daemonsets'),
+        ('batch', 'jobs'),
+        ('batch', 'cronjobs'),
+        ('', 'replicationcontrollers'),
+        ('', 'podtemplates'),
+    }
+)
 
 
 def template_of(obj: Obj) -> Obj:

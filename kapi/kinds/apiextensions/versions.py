@@ -119,7 +119,10 @@ def _selectable(fields: Field, props: Props) -> None:
         if found.partition('.')[0] == 'metadata':
             path.invalid('must not point to fields in metadata')
         if target.get('type') not in ('string', 'boolean', 'integer'):
-            path.invalid('must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed.')  # noqa: E501  # fmt: skip
+            path.invalid(
+                'must point to a field of type string, boolean or integer. '
+                'Enum string fields and strings with formats are allowed.'
+            )
         if found in seen:
             path.duplicate()
         seen.add(found)

@@ -20,8 +20,15 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
 HISTORY_LIMIT = 10
-_MUTABLE = ('replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit',
-            'persistentVolumeClaimRetentionPolicy', 'minReadySeconds')  # fmt: skip
+_MUTABLE = (
+    'replicas',
+    'ordinals',
+    'template',
+    'updateStrategy',
+    'revisionHistoryLimit',
+    'persistentVolumeClaimRetentionPolicy',
+    'minReadySeconds',
+)
 _VALIDATED = 'templates of StatefulSets are validated'
 _FIXED = (
     "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', "

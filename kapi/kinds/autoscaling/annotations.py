@@ -34,10 +34,17 @@ _FIELDS = {
     },
 }
 """For each source of a metric, v1's fields with their paths in v2. `{}` is the side: `target` or `current`."""
-_ALWAYS_WRITTEN = frozenset({
-    'object.targetValue', 'object.currentValue', 'pods.targetAverageValue', 'pods.currentAverageValue',
-    'resource.currentAverageValue', 'containerResource.currentAverageValue', 'external.currentValue',
-})  # fmt: skip
+_ALWAYS_WRITTEN = frozenset(
+    {
+        'object.targetValue',
+        'object.currentValue',
+        'pods.targetAverageValue',
+        'pods.currentAverageValue',
+        'resource.currentAverageValue',
+        'containerResource.currentAverageValue',
+        'external.currentValue',
+    }
+)
 _REFERENCE = ('kind', 'name', 'apiVersion')
 _CONDITION = ('type', 'status', 'lastTransitionTime', 'reason', 'message')
 _RULES = ('stabilizationWindowSeconds', 'selectPolicy', 'policies', 'tolerance')

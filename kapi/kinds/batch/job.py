@@ -133,8 +133,13 @@ def _without_scheduling(template: Obj) -> Obj:
     return {'metadata': without(template.get('metadata'), 'labels', 'annotations'), 'spec': spec}
 
 
-_STATES = (('Complete', 'Complete'), ('Failed', 'Failed'), ('', 'Terminating'), ('Suspended', 'Suspended'),
-           ('FailureTarget', 'FailureTarget'))  # fmt: skip
+_STATES = (
+    ('Complete', 'Complete'),
+    ('Failed', 'Failed'),
+    ('', 'Terminating'),
+    ('Suspended', 'Suspended'),
+    ('FailureTarget', 'FailureTarget'),
+)
 
 
 def _status(job: Obj, _now: datetime) -> str:

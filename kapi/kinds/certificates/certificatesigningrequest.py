@@ -37,11 +37,13 @@ class CertificateSigningRequestStrategy(PlainStrategy):
     """Keeps a request's spec immutable. Admission fills in the requester, and guards approval and denial."""
 
     name_check = staticmethod(names.path_segment)
-    unowned = MappingProxyType({
-        '': {'f:spec': {}},
-        'status': {'f:status': {'f:conditions': {}}},
-        'approval': {'f:status': {'f:certificate': {}}},
-    })  # fmt: skip
+    unowned = MappingProxyType(
+        {
+            '': {'f:spec': {}},
+            'status': {'f:status': {'f:conditions': {}}},
+            'approval': {'f:status': {'f:certificate': {}}},
+        }
+    )
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is not None:

@@ -19,8 +19,12 @@ from kcore.meta import names
 SIGNER_BYTES_MAX = 571
 LIFETIME_S_MIN, LIFETIME_S = 3_600, 86_400
 UNPARSABLE = (
-    ValueError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType,
-)  # fmt: skip
+    ValueError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+)
 
 
 def signer_name(name: str) -> names.Complaints:

@@ -201,8 +201,12 @@ KIND = Kind(
         Col('External-IP', _address('ExternalIP'), priority=1, description='Address outside the cluster.'),
         Col('OS-Image', text(f'{_INFO}.osImage', UNKNOWN), priority=1, description='Operating system.'),
         *changed_by('IngressClasses show the default, and Nodes their architecture', _KERNEL, _kernel),
-        Col('Container-Runtime', text(f'{_INFO}.containerRuntimeVersion', UNKNOWN), priority=1,
-            description='What runs the containers.'),
+        Col(
+            'Container-Runtime',
+            text(f'{_INFO}.containerRuntimeVersion', UNKNOWN),
+            priority=1,
+            description='What runs the containers.',
+        ),
     ),
     selectable={'spec.unschedulable': boolean('spec.unschedulable')},
-)  # fmt: skip
+)

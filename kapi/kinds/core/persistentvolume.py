@@ -29,8 +29,19 @@ from kcore.meta.objects import Obj, annotations_of, deleting, get_path, name_of,
 from kcore.meta.times import format_time
 
 _SHORT_MODES = {'ReadWriteOnce': 'RWO', 'ReadOnlyMany': 'ROX', 'ReadWriteMany': 'RWX', 'ReadWriteOncePod': 'RWOP'}
-_NOT_SOURCES = frozenset({'accessModes', 'capacity', 'claimRef', 'mountOptions', 'nodeAffinity', 'storageClassName',
-                          'persistentVolumeReclaimPolicy', 'volumeAttributesClassName', 'volumeMode'})  # fmt: skip
+_NOT_SOURCES = frozenset(
+    {
+        'accessModes',
+        'capacity',
+        'claimRef',
+        'mountOptions',
+        'nodeAffinity',
+        'storageClassName',
+        'persistentVolumeReclaimPolicy',
+        'volumeAttributesClassName',
+        'volumeMode',
+    }
+)
 CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
 CLASS_WARNING = {CLASS_ANNOTATION: 'deprecated since v1.8; use "storageClassName" attribute instead'}
 _OPTIONS = 'volume.beta.kubernetes.io/mount-options'

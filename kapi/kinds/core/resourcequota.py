@@ -21,10 +21,14 @@ from kcore.meta.objects import Obj, get_path
 
 _PODS = frozenset({'pods', 'cpu', 'memory', 'requests.cpu', 'requests.memory', 'limits.cpu', 'limits.memory'})
 SCOPES = {
-    'BestEffort': frozenset({'pods'}), 'CrossNamespacePodAffinity': _PODS, 'NotBestEffort': _PODS,
-    'NotTerminating': _PODS, 'PriorityClass': _PODS, 'Terminating': _PODS,
+    'BestEffort': frozenset({'pods'}),
+    'CrossNamespacePodAffinity': _PODS,
+    'NotBestEffort': _PODS,
+    'NotTerminating': _PODS,
+    'PriorityClass': _PODS,
+    'Terminating': _PODS,
     'VolumeAttributesClass': frozenset({'persistentvolumeclaims', 'requests.storage'}),
-}  # fmt: skip
+}
 """Which of the standard resources each scope may limit. Source: pkg/apis/core/helper."""
 _CONFLICTING = ({'BestEffort', 'NotBestEffort'}, {'Terminating', 'NotTerminating'})
 _VALUED = frozenset({'PriorityClass', 'VolumeAttributesClass'})

@@ -28,9 +28,14 @@ _DELETION_COST = 'controller.kubernetes.io/pod-deletion-cost'
 _INTEGER = re.compile('0|(-0*|(?!0))[0-9]{1,10}')
 _PROFILE_TYPES = {'runtime/default': 'RuntimeDefault', 'docker/default': 'RuntimeDefault', 'unconfined': 'Unconfined'}
 _INTERPRETED = (
-    MIRROR, APPARMOR, SECCOMP_POD, SECCOMP_CONTAINER, _DELETION_COST, 'scheduler.alpha.kubernetes.io/',
+    MIRROR,
+    APPARMOR,
+    SECCOMP_POD,
+    SECCOMP_CONTAINER,
+    _DELETION_COST,
+    'scheduler.alpha.kubernetes.io/',
     'security.alpha.kubernetes.io/',
-)  # fmt: skip
+)
 """The beginnings of all annotations that a rule or a warning is about."""
 
 

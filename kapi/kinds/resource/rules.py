@@ -20,8 +20,11 @@ _IDENTIFIER = re.compile('[A-Za-z_][A-Za-z0-9_]*')
 _NO_IDENTIFIER = names.regex_error(
     "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric "
     "characters or '_'",
-    _IDENTIFIER.pattern, 'my_name', 'MY_NAME', 'MyName',
-)  # fmt: skip
+    _IDENTIFIER.pattern,
+    'my_name',
+    'MY_NAME',
+    'MyName',
+)
 
 
 def items(field: Field, limit: int) -> Sequence[Field]:

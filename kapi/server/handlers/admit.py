@@ -11,18 +11,35 @@ from kcore.meta.objects import Obj
 
 
 async def admit(
-    ctx: Context, kind: Kind, body: Resource, obj: Obj, *, name: str = '', old: Obj | None = None,
-    operation: Operation = 'CREATE', options: WriteOptions | None = None,
-) -> Obj:  # fmt: skip
+    ctx: Context,
+    kind: Kind,
+    body: Resource,
+    obj: Obj,
+    *,
+    name: str = '',
+    old: Obj | None = None,
+    operation: Operation = 'CREATE',
+    options: WriteOptions | None = None,
+) -> Obj:
     """Run admission on `obj`, which has the type `body`, as a request to `kind`.
 
     Returns the admitted object, or raises the refusal.
     """
     asked = Attributes(
-        operation, kind, ctx.info.namespace, name or ctx.info.name, obj, old, ctx.user, ctx.info.subresource, body,
-        dry_run=options is not None and options.dry_run, warnings=ctx.warnings, annotations=ctx.annotations,
+        operation,
+        kind,
+        ctx.info.namespace,
+        name or ctx.info.name,
+        obj,
+        old,
+        ctx.user,
+        ctx.info.subresource,
+        body,
+        dry_run=options is not None and options.dry_run,
+        warnings=ctx.warnings,
+        annotations=ctx.annotations,
         request_options=options,
-    )  # fmt: skip
+    )
     await ctx.server.admission.mutate(asked)
     await ctx.server.admission.validate(asked)
     return obj

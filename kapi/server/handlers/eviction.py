@@ -111,9 +111,12 @@ async def _mark(ctx: Context, kind: Kind, options: DeleteOptions) -> str:
     """Add the DisruptionTarget condition, which Jobs' failure policies look for. Returns the pod's new version."""
     now = format_time(ctx.server.env.clock.wall())
     condition = {
-        'type': 'DisruptionTarget', 'status': 'True', 'lastTransitionTime': now,
-        'reason': 'EvictionByEvictionAPI', 'message': 'Eviction API: evicting',
-    }  # fmt: skip
+        'type': 'DisruptionTarget',
+        'status': 'True',
+        'lastTransitionTime': now,
+        'reason': 'EvictionByEvictionAPI',
+        'message': 'Eviction API: evicting',
+    }
 
     async def transform(pod: Obj) -> Obj:
         check_preconditions(kind, pod, options)

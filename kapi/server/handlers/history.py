@@ -135,9 +135,14 @@ async def _history(ctx: Context, path: str) -> Obj:
         await _may_see_content(reader, ref)
     await reader.history.settle()
     return await queries.history(
-        reader, ref, since=_time(ctx, reader, 'since', 0), before=_count(ctx, 'before', FOREVER, FOREVER),
-        limit=_count(ctx, 'limit', 100, CHANGES_MAX), status=_with_status(ctx), objects=objects,
-    )  # fmt: skip
+        reader,
+        ref,
+        since=_time(ctx, reader, 'since', 0),
+        before=_count(ctx, 'before', FOREVER, FOREVER),
+        limit=_count(ctx, 'limit', 100, CHANGES_MAX),
+        status=_with_status(ctx),
+        objects=objects,
+    )
 
 
 async def _diff(ctx: Context) -> Obj:

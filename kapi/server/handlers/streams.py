@@ -21,10 +21,15 @@ from kapi.server.websockets import offered
 _ENDPOINTS = {'exec': 'exec', 'attach': 'attach', 'portforward': 'portForward'}
 _PASSED = frozenset(
     (
-        'upgrade', 'connection', 'origin', 'x-stream-protocol-version', 'sec-websocket-key', 'sec-websocket-version',
+        'upgrade',
+        'connection',
+        'origin',
+        'x-stream-protocol-version',
+        'sec-websocket-key',
+        'sec-websocket-version',
         'sec-websocket-extensions',
     )
-)  # fmt: skip
+)
 
 
 async def stream(ctx: Context, kind: Kind) -> web.StreamResponse:

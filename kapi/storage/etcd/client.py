@@ -64,9 +64,15 @@ class Client:
             self._channel.close('the client was closed')
 
     async def range(
-        self, key: bytes, end: bytes = b'', *, limit: int = 0, revision: int = 0, count_only: bool = False,
+        self,
+        key: bytes,
+        end: bytes = b'',
+        *,
+        limit: int = 0,
+        revision: int = 0,
+        count_only: bool = False,
         patience_s: float = ATTEMPT_S,
-    ) -> messages.Range:  # fmt: skip
+    ) -> messages.Range:
         request = messages.range_request(key, end, limit, revision, count_only=count_only)
         return messages.range_reply(await self.call(messages.RANGE, request, patience_s=patience_s))
 

@@ -93,12 +93,18 @@ def status_reply(data: bytes) -> dict[str, Any]:
     status = pb.StatusResponse.FromString(data)
     member, leader = status.header.member_id, status.leader
     return {
-        'member': f'{member:x}', 'leader': f'{leader:x}' if leader else None, 'version': status.version,
+        'member': f'{member:x}',
+        'leader': f'{leader:x}' if leader else None,
+        'version': status.version,
         'role': 'leader' if leader == member else 'learner' if status.isLearner else 'follower',
-        'term': status.raftTerm, 'last_index': status.raftIndex, 'commit_index': status.raftIndex,
-        'applied_index': status.raftAppliedIndex, 'revision': status.header.revision,
-        'db_used_bytes': status.dbSizeInUse, 'alarms': [error.strip() for error in status.errors],
-    }  # fmt: skip
+        'term': status.raftTerm,
+        'last_index': status.raftIndex,
+        'commit_index': status.raftIndex,
+        'applied_index': status.raftAppliedIndex,
+        'revision': status.header.revision,
+        'db_used_bytes': status.dbSizeInUse,
+        'alarms': [error.strip() for error in status.errors],
+    }
 
 
 def _encode(message: Any) -> bytes:

@@ -52,10 +52,14 @@ def parse(url: SplitResult) -> Settings:
     if not re.fullmatch(r'\d+(\.\d+)?', deadline) or not float(deadline):
         raise ValueError(f'deadline_s must be a positive number, not {deadline!r}')
     return Settings(
-        endpoints=endpoints, prefix=prefix or PREFIX, user=query.get('user', ''), compact=compact,
-        create=create == 'true', deadline_s=float(deadline),
+        endpoints=endpoints,
+        prefix=prefix or PREFIX,
+        user=query.get('user', ''),
+        compact=compact,
+        create=create == 'true',
+        deadline_s=float(deadline),
         **{name: Path(query[name]) for name in FILES if name in query},
-    )  # fmt: skip
+    )
 
 
 def _endpoint(text: str) -> tuple[str, int]:

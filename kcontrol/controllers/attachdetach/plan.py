@@ -92,20 +92,25 @@ def exclusive(volume: Obj) -> bool:
 
 def held_elsewhere(attachment: Obj, others: Iterable[Obj], volume: Obj | None) -> bool:
     """Whether the volume may be on only one node, and another node still has it."""
-    return volume is not None and exclusive(volume) and any(
-        volume_of(o) == volume_of(attachment)
-        and get_path(o, 'spec.nodeName') != get_path(attachment, 'spec.nodeName')
-        for o in others
-    )  # fmt: skip
+    return (
+        volume is not None
+        and exclusive(volume)
+        and any(
+            volume_of(o) == volume_of(attachment)
+            and get_path(o, 'spec.nodeName') != get_path(attachment, 'spec.nodeName')
+            for o in others
+        )
+    )
 
 
 def users_of(volume: Obj, pods: Iterable[Obj]) -> list[Obj]:
     """The pods that use the claim to which the volume is bound."""
     ref = get_path(volume, 'spec.claimRef') or {}
     return [
-        p for p in pods
+        p
+        for p in pods
         if namespace_of(p) == ref.get('namespace') and ref.get('name') in claims_of(p) and not is_pod_finished(p)
-    ]  # fmt: skip
+    ]
 
 
 def attached(node: str, attachments: Iterable[Obj], volume: Lookup) -> list[Obj]:

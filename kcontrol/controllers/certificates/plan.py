@@ -31,8 +31,11 @@ _SERVING_USAGES = (
     frozenset({'digital signature', 'server auth'}),
 )
 _ALTERNATIVES: dict[type[x509.GeneralName], str] = {
-    x509.DNSName: 'DNS', x509.RFC822Name: 'Email', x509.IPAddress: 'IP', x509.UniformResourceIdentifier: 'URI',
-}  # fmt: skip
+    x509.DNSName: 'DNS',
+    x509.RFC822Name: 'Email',
+    x509.IPAddress: 'IP',
+    x509.UniformResourceIdentifier: 'URI',
+}
 
 
 class NotSignable(ValueError):
@@ -114,9 +117,12 @@ def asked_permission(csr: Obj, request: x509.CertificateSigningRequest) -> Obj |
         return None
     kind = 'selfnodeserver' if signer == KUBELET_SERVING else 'selfnodeclient' if own else 'nodeclient'
     return {
-        'group': 'certificates.k8s.io', 'resource': 'certificatesigningrequests', 'verb': 'create', 'version': '*',
+        'group': 'certificates.k8s.io',
+        'resource': 'certificatesigningrequests',
+        'verb': 'create',
+        'version': '*',
         'subresource': kind,
-    }  # fmt: skip
+    }
 
 
 def serves_only(request: x509.CertificateSigningRequest, taken: Collection[str]) -> bool:

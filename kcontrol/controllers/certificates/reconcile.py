@@ -60,9 +60,13 @@ async def approve(c: Ctx, key: str) -> Result | None:
         return None  # names that are not the node's own are for a person to judge
     stamp = format_time(c.now())
     approved = {
-        'type': 'Approved', 'status': 'True', 'reason': 'AutoApproved', 'message': APPROVALS[wanted['subresource']],
-        'lastUpdateTime': stamp, 'lastTransitionTime': stamp,
-    }  # fmt: skip
+        'type': 'Approved',
+        'status': 'True',
+        'reason': 'AutoApproved',
+        'message': APPROVALS[wanted['subresource']],
+        'lastUpdateTime': stamp,
+        'lastTransitionTime': stamp,
+    }
     held = status_of(csr).get('conditions') or []
     body = {**csr, 'status': {**status_of(csr), 'conditions': [*held, approved]}}
     await c.client.update(CERTIFICATESIGNINGREQUESTS, body, subresource='approval')
@@ -108,9 +112,13 @@ async def sign(c: Ctx, key: str) -> Result | None:
     except p.NotSignable as e:
         stamp = format_time(c.now())
         failed = {
-            'type': 'Failed', 'status': 'True', 'reason': 'SignerValidationFailure', 'message': str(e),
-            'lastUpdateTime': stamp, 'lastTransitionTime': stamp,
-        }  # fmt: skip
+            'type': 'Failed',
+            'status': 'True',
+            'reason': 'SignerValidationFailure',
+            'message': str(e),
+            'lastUpdateTime': stamp,
+            'lastTransitionTime': stamp,
+        }
         status = {**status, 'conditions': [*(status.get('conditions') or ()), failed]}
         await c.patch_status(CERTIFICATESIGNINGREQUESTS, csr, status)
         return None

@@ -17,21 +17,29 @@ from kcontrol.controllers.certificates.plan import alternatives
 from kcore.contracts.revocation import BACKDATE
 
 _EXTENDED = {
-    'client auth': ExtendedKeyUsageOID.CLIENT_AUTH, 'server auth': ExtendedKeyUsageOID.SERVER_AUTH,
-    'code signing': ExtendedKeyUsageOID.CODE_SIGNING, 'email protection': ExtendedKeyUsageOID.EMAIL_PROTECTION,
-    'timestamping': ExtendedKeyUsageOID.TIME_STAMPING, 'ocsp signing': ExtendedKeyUsageOID.OCSP_SIGNING,
-    'any': ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE, 's/mime': ExtendedKeyUsageOID.EMAIL_PROTECTION,
+    'client auth': ExtendedKeyUsageOID.CLIENT_AUTH,
+    'server auth': ExtendedKeyUsageOID.SERVER_AUTH,
+    'code signing': ExtendedKeyUsageOID.CODE_SIGNING,
+    'email protection': ExtendedKeyUsageOID.EMAIL_PROTECTION,
+    'timestamping': ExtendedKeyUsageOID.TIME_STAMPING,
+    'ocsp signing': ExtendedKeyUsageOID.OCSP_SIGNING,
+    'any': ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
+    's/mime': ExtendedKeyUsageOID.EMAIL_PROTECTION,
     'ipsec end system': x509.ObjectIdentifier('1.3.6.1.5.5.7.3.5'),
     'ipsec tunnel': x509.ObjectIdentifier('1.3.6.1.5.5.7.3.6'),
     'ipsec user': x509.ObjectIdentifier('1.3.6.1.5.5.7.3.7'),
     'microsoft sgc': x509.ObjectIdentifier('1.3.6.1.4.1.311.10.3.3'),
     'netscape sgc': x509.ObjectIdentifier('2.16.840.1.113730.4.1'),
-}  # fmt: skip
+}
 _KEY_FIELDS = {
-    'digital_signature': ('digital signature', 'signing'), 'content_commitment': ('content commitment',),
-    'key_encipherment': ('key encipherment',), 'data_encipherment': ('data encipherment',),
-    'key_agreement': ('key agreement',), 'key_cert_sign': ('cert sign',), 'crl_sign': ('crl sign',),
-}  # fmt: skip
+    'digital_signature': ('digital signature', 'signing'),
+    'content_commitment': ('content commitment',),
+    'key_encipherment': ('key encipherment',),
+    'data_encipherment': ('data encipherment',),
+    'key_agreement': ('key agreement',),
+    'key_cert_sign': ('cert sign',),
+    'crl_sign': ('crl sign',),
+}
 
 
 class BadAuthority(ValueError):

@@ -25,9 +25,11 @@ def name_server(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 @controller(
-    'clusterdns', primary=SERVICES, concerns=dns_key,
+    'clusterdns',
+    primary=SERVICES,
+    concerns=dns_key,
     watches=[Watching(ENDPOINTS, dns_key), Watching(NODES, name_server)],
-)  # fmt: skip
+)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     if not c.config.cluster_dns:
         return None

@@ -132,9 +132,13 @@ def job_for(cron: Obj, due: datetime) -> Obj:
 def reference(job: Obj) -> Obj:
     """How `status.active` names a Job."""
     return {
-        'apiVersion': JOBS.api_version, 'kind': JOBS.kind, 'name': name_of(job), 'namespace': namespace_of(job),
-        'uid': uid_of(job), 'resourceVersion': job['metadata'].get('resourceVersion', ''),
-    }  # fmt: skip
+        'apiVersion': JOBS.api_version,
+        'kind': JOBS.kind,
+        'name': name_of(job),
+        'namespace': namespace_of(job),
+        'uid': uid_of(job),
+        'resourceVersion': job['metadata'].get('resourceVersion', ''),
+    }
 
 
 def with_active(status: Obj, job: Obj) -> Obj:
@@ -175,8 +179,9 @@ def _history(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, ...]:
     """Finished Jobs beyond the limits, oldest first."""
     spec, doomed = cron['spec'], []
     for kind, limit in (
-        ('Complete', spec.get('successfulJobsHistoryLimit', 3)), ('Failed', spec.get('failedJobsHistoryLimit', 1))
-    ):  # fmt: skip
+        ('Complete', spec.get('successfulJobsHistoryLimit', 3)),
+        ('Failed', spec.get('failedJobsHistoryLimit', 1)),
+    ):
         ended = [j for j in jobs if outcome(j) == kind and not deleting(j)]
         ended.sort(key=lambda j: (status_of(j).get('startTime') or '', name_of(j)))
         doomed += ended[: max(0, len(ended) - int(limit))]

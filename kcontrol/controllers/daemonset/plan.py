@@ -91,9 +91,11 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
         rollout = _Rollout(ds, revision_hash, now, homes, work)
         rollout.surge(surge) if surge else rollout.replace(unavailable)
     return Plan(
-        tuple(work.create)[:BURST_MAX], tuple(work.delete)[:BURST_MAX], tuple(work.failed)[:BURST_MAX],
+        tuple(work.create)[:BURST_MAX],
+        tuple(work.delete)[:BURST_MAX],
+        tuple(work.failed)[:BURST_MAX],
         next_available_s(ds, [p for p in pods if not deleting(p)], now),
-    )  # fmt: skip
+    )
 
 
 def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: bool, surging: str) -> None:
@@ -125,9 +127,7 @@ def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: b
 class _Rollout:
     """Replace pods of older templates."""
 
-    def __init__(
-        self, ds: Obj, revision_hash: str, now: datetime, homes: dict[str, list[Obj]], work: _Nodes
-    ) -> None:  # fmt: skip
+    def __init__(self, ds: Obj, revision_hash: str, now: datetime, homes: dict[str, list[Obj]], work: _Nodes) -> None:
         self._hash, self._now, self._homes, self._work = revision_hash, now, homes, work
         self._min_ready_s = int(ds['spec'].get('minReadySeconds') or 0)
         self._going = {id(p) for p in [*work.delete, *work.failed]}
@@ -200,12 +200,16 @@ def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_has
             available += available_in_s(pod, min_ready_s, now) == 0
             updated += labels_of(pod).get(HASH_LABEL) == revision_hash
     counts = {
-        'currentNumberScheduled': current, 'numberMisscheduled': misplaced, 'desiredNumberScheduled': desired,
+        'currentNumberScheduled': current,
+        'numberMisscheduled': misplaced,
+        'desiredNumberScheduled': desired,
         'numberReady': ready,
-    }  # fmt: skip
+    }
     optional = {
-        'updatedNumberScheduled': updated, 'numberAvailable': available, 'numberUnavailable': desired - available,
-    }  # fmt: skip
+        'updatedNumberScheduled': updated,
+        'numberAvailable': available,
+        'numberUnavailable': desired - available,
+    }
     old = {k: v for k, v in status_of(ds).items() if k not in counts and k not in optional}
     status = old | counts | {k: v for k, v in optional.items() if v}
     return status | {'observedGeneration': ds['metadata'].get('generation', 0)}

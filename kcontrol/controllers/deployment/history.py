@@ -17,10 +17,16 @@ REVISION = 'deployment.kubernetes.io/revision'
 REVISION_HISTORY = 'deployment.kubernetes.io/revision-history'
 DESIRED = 'deployment.kubernetes.io/desired-replicas'
 MAX = 'deployment.kubernetes.io/max-replicas'
-_NOT_COPIED = frozenset({
-    'kubectl.kubernetes.io/last-applied-configuration', REVISION, REVISION_HISTORY, DESIRED, MAX,
-    'deprecated.deployment.rollback.to',
-})  # fmt: skip
+_NOT_COPIED = frozenset(
+    {
+        'kubectl.kubernetes.io/last-applied-configuration',
+        REVISION,
+        REVISION_HISTORY,
+        DESIRED,
+        MAX,
+        'deprecated.deployment.rollback.to',
+    }
+)
 _ALPHABET = 'bcdfghjklmnpqrstvwxz2456789'
 
 

@@ -158,9 +158,13 @@ class _Conditions:
         if held is not None and held.get('status') == status and held.get('reason') == reason and not touch:
             return
         fresh = {
-            'type': kind, 'status': status, 'lastUpdateTime': self._now, 'lastTransitionTime': self._now,
-            'reason': reason, 'message': message,
-        }  # fmt: skip
+            'type': kind,
+            'status': status,
+            'lastUpdateTime': self._now,
+            'lastTransitionTime': self._now,
+            'reason': reason,
+            'message': message,
+        }
         if held is not None and held.get('status') == status:
             fresh['lastTransitionTime'] = held.get('lastTransitionTime') or self._now
         self.drop(kind)

@@ -101,10 +101,13 @@ def plan_status(budget: Obj, pods: Sequence[Obj], counted: Count, now: datetime)
     )
     allowed = max(0, healthy - counted.desired) if counted.expected > 0 else 0
     status: Obj = {
-        'disruptionsAllowed': allowed, 'currentHealthy': healthy, 'desiredHealthy': counted.desired,
-        'expectedPods': counted.expected, 'observedGeneration': budget['metadata'].get('generation', 0),
+        'disruptionsAllowed': allowed,
+        'currentHealthy': healthy,
+        'desiredHealthy': counted.desired,
+        'expectedPods': counted.expected,
+        'observedGeneration': budget['metadata'].get('generation', 0),
         'conditions': [dict(c) for c in status_of(budget).get('conditions') or ()],
-    }  # fmt: skip
+    }
     if pending:
         status['disruptedPods'] = pending
     return _with_condition(budget, status, allowed, now)

@@ -30,6 +30,12 @@ def _shown(pod: Obj) -> tuple[object, ...]:
     spec, status, meta = spec_of(pod), status_of(pod), pod['metadata']
     ready = [x.get('status') for x in status.get('conditions') or () if x.get('type') == 'Ready']
     return (
-        meta.get('labels'), meta.get('deletionTimestamp'), meta.get('uid'), spec.get('nodeName'),
-        status.get('podIP'), status.get('podIPs'), status.get('phase'), ready,
-    )  # fmt: skip
+        meta.get('labels'),
+        meta.get('deletionTimestamp'),
+        meta.get('uid'),
+        spec.get('nodeName'),
+        status.get('podIP'),
+        status.get('podIPs'),
+        status.get('phase'),
+        ready,
+    )

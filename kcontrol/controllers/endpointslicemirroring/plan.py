@@ -94,11 +94,16 @@ def _slice(endpoints: Obj, ports: list[Obj], members: list[Obj], version: int) -
     labels = {**labels_of(endpoints), SERVICE_LABEL: name_of(endpoints), MANAGED_LABEL: MANAGER}
     annotations = {k: v for k, v in annotations_of(endpoints).items() if k not in _NOT_COPIED}
     meta: Obj = {
-        'generateName': f'{name_of(endpoints)}-', 'namespace': namespace_of(endpoints), 'labels': labels,
+        'generateName': f'{name_of(endpoints)}-',
+        'namespace': namespace_of(endpoints),
+        'labels': labels,
         'ownerReferences': [owner_ref(endpoints, ENDPOINTS)],
-    }  # fmt: skip
+    }
     return {
-        'apiVersion': 'discovery.k8s.io/v1', 'kind': 'EndpointSlice',
+        'apiVersion': 'discovery.k8s.io/v1',
+        'kind': 'EndpointSlice',
         'metadata': meta | ({'annotations': annotations} if annotations else {}),
-        'addressType': f'IPv{version}', 'endpoints': members, 'ports': ports or None,
-    }  # fmt: skip
+        'addressType': f'IPv{version}',
+        'endpoints': members,
+        'ports': ports or None,
+    }

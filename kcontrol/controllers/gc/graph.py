@@ -48,10 +48,15 @@ class Node:
 def node_of(resource: Resource, obj: Obj) -> Node:
     meta = obj['metadata']
     return Node(
-        resource, str(meta.get('namespace') or ''), str(meta['name']), str(meta['uid']),
-        str(meta.get('resourceVersion') or ''), tuple(meta.get('ownerReferences') or ()),
-        frozenset(meta.get('finalizers') or ()), bool(meta.get('deletionTimestamp')),
-    )  # fmt: skip
+        resource,
+        str(meta.get('namespace') or ''),
+        str(meta['name']),
+        str(meta['uid']),
+        str(meta.get('resourceVersion') or ''),
+        tuple(meta.get('ownerReferences') or ()),
+        frozenset(meta.get('finalizers') or ()),
+        bool(meta.get('deletionTimestamp')),
+    )
 
 
 @dataclass(slots=True)

@@ -183,9 +183,13 @@ class Collector:
             case g.Delete(propagation=policy):
                 log.info('object collected', object=f'{node.namespace}/{node.name}', kind=node.resource.qualified)
                 await self._c.client.delete(
-                    node.resource, node.name, node.namespace or None,
-                    propagation=policy, uid=node.uid, resource_version=node.resource_version,
-                )  # fmt: skip
+                    node.resource,
+                    node.name,
+                    node.namespace or None,
+                    propagation=policy,
+                    uid=node.uid,
+                    resource_version=node.resource_version,
+                )
                 return node
             case g.SetOwners(owners=owners):
                 return await self._patch(node, {'ownerReferences': [*owners] or None})

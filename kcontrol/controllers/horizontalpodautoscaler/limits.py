@@ -86,7 +86,7 @@ def stabilize(past: Past, behavior: Obj | None, current: int, desired: int, now:
     highest = max([desired, *(n for age, n in ages if age < down_s)])
     past.recommendations = [
         (at, n) for at, n in past.recommendations if (now - at).total_seconds() < max(up_s, down_s)
-    ] + [(now, desired)]  # fmt: skip
+    ] + [(now, desired)]
     stable = highest if plain else min(max(current, lowest), highest)
     if stable == desired:
         return stable, ('True', 'ReadyForNewScale', 'recommended size matches current size')

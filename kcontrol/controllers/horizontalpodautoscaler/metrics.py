@@ -36,9 +36,12 @@ from kcore.meta.times import parse_time
 RESOURCE, CUSTOM = '/apis/metrics.k8s.io/v1beta1', '/apis/custom.metrics.k8s.io/v1beta2'
 EXTERNAL = '/apis/external.metrics.k8s.io/v1beta1'
 _FIELDS = {
-    'Resource': 'resource', 'ContainerResource': 'containerResource', 'Pods': 'pods', 'Object': 'object',
+    'Resource': 'resource',
+    'ContainerResource': 'containerResource',
+    'Pods': 'pods',
+    'Object': 'object',
     'External': 'external',
-}  # fmt: skip
+}
 
 
 @dataclass(frozen=True, slots=True)

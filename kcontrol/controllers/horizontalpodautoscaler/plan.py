@@ -127,14 +127,23 @@ def _say(holder: Obj, kind: str, verdict: Verdict, now: datetime) -> None:
 
 
 def _result(
-    hpa: Obj, holder: Obj, current: int, desired: int, answers: Sequence[Answer],
-    *, rescale: bool | None = None, why: str = '', error: str = '',
-) -> Plan:  # fmt: skip
+    hpa: Obj,
+    holder: Obj,
+    current: int,
+    desired: int,
+    answers: Sequence[Answer],
+    *,
+    rescale: bool | None = None,
+    why: str = '',
+    error: str = '',
+) -> Plan:
     old = status_of(hpa)
     metrics = [a.current or {'type': ''} for a in answers]
     status: Obj = {
-        'currentReplicas': current, 'desiredReplicas': desired, 'conditions': holder['status']['conditions'],
-    }  # fmt: skip
+        'currentReplicas': current,
+        'desiredReplicas': desired,
+        'conditions': holder['status']['conditions'],
+    }
     if not current:
         del status['currentReplicas']
     if metrics:

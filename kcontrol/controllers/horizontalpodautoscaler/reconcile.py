@@ -31,8 +31,9 @@ SETTLE_S = 90.0
 """The time after a change within which the nodes report the changed usage."""
 PERIOD_S = 15.0
 DEFAULT_METRIC: Obj = {
-    'type': 'Resource', 'resource': {'name': 'cpu', 'target': {'type': 'Utilization', 'averageUtilization': 80}},
-}  # fmt: skip
+    'type': 'Resource',
+    'resource': {'name': 'cpu', 'target': {'type': 'Utilization', 'averageUtilization': 80}},
+}
 
 
 @controller(

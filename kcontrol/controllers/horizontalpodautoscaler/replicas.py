@@ -140,9 +140,14 @@ def by_average(target: int) -> Measure:
 
 
 def propose(
-    current: int, groups: Groups, samples: Mapping[str, Sample], measure: Measure,
-    *, assumed: Mapping[str, int], tolerances: Tolerances,
-) -> Proposal:  # fmt: skip
+    current: int,
+    groups: Groups,
+    samples: Mapping[str, Sample],
+    measure: Measure,
+    *,
+    assumed: Mapping[str, int],
+    tolerances: Tolerances,
+) -> Proposal:
     """Propose a replica count from the pods' samples.
 
     `assumed` is the usage taken for a pod without a metric when the others suggest scaling down. Raises NoMetric.

@@ -193,9 +193,12 @@ def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime
 def _figures(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Obj]) -> Obj:
     old = status_of(job)
     figures: Obj = {
-        'active': len(active), 'ready': sum(is_pod_ready(p) for p in active), 'terminating': len(ending),
-        'succeeded': counted.succeeded, 'failed': counted.failed,
-    }  # fmt: skip
+        'active': len(active),
+        'ready': sum(is_pod_ready(p) for p in active),
+        'terminating': len(ending),
+        'succeeded': counted.succeeded,
+        'failed': counted.failed,
+    }
     status = {k: v for k, v in old.items() if k not in figures}
     status |= {k: v for k, v in figures.items() if v or k in ('ready', 'terminating')}
     status['uncountedTerminatedPods'] = _shown(counted)
@@ -294,9 +297,14 @@ def _suspend(job: Obj, status: Obj, counted: Tally, active: Sequence[Obj], now: 
 
 
 def _carry_on(
-    job: Obj, status: Obj, counted: Tally, pods: tuple[Sequence[Obj], Sequence[Obj], Sequence[Obj]],
-    now: datetime, *, lost: Collection[datetime],
-) -> Plan:  # fmt: skip
+    job: Obj,
+    status: Obj,
+    counted: Tally,
+    pods: tuple[Sequence[Obj], Sequence[Obj], Sequence[Obj]],
+    now: datetime,
+    *,
+    lost: Collection[datetime],
+) -> Plan:
     active, ending, everything = pods
     note = None
     if condition_is(job, 'Suspended'):
@@ -399,7 +407,11 @@ def _with_condition(status: Obj, kind: str, value: str, verdict: Verdict, now: d
         return {**status, 'conditions': conditions}
     stamp = format_time(now)
     fresh = {
-        'type': kind, 'status': value, 'lastProbeTime': stamp, 'lastTransitionTime': stamp,
-        'reason': verdict[0], 'message': verdict[1],
-    }  # fmt: skip
+        'type': kind,
+        'status': value,
+        'lastProbeTime': stamp,
+        'lastTransitionTime': stamp,
+        'reason': verdict[0],
+        'message': verdict[1],
+    }
     return {**status, 'conditions': [fresh if c is held else c for c in conditions] if held else [*conditions, fresh]}

@@ -78,9 +78,11 @@ def _on_settings(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 @controller(
-    'loadbalancer', primary=SERVICES, concerns=_on_service,
+    'loadbalancer',
+    primary=SERVICES,
+    concerns=_on_service,
     watches=[Watching(NODES, _on_node), Watching(CONFIGMAPS, _on_settings)],
-)  # fmt: skip
+)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     written = c.state['written'] = [k for k in c.state.get('written', ()) if not c.sees_itself(k)]
     if written:  # an address that the cache does not show yet would be assigned twice

@@ -236,9 +236,16 @@ async def _take(c: Ctx, content: Obj) -> None:
     if local is None and volume:
         spec = _data(c, volume)['spec']
         await order(
-            c, handle, spec['store'], spec['nodeName'],
-            new=not taken_at, snapshot=True, source=volume, size=spec['size'], owner=_snapshot_key(content),
-        )  # fmt: skip
+            c,
+            handle,
+            spec['store'],
+            spec['nodeName'],
+            new=not taken_at,
+            snapshot=True,
+            source=volume,
+            size=spec['size'],
+            owner=_snapshot_key(content),
+        )
     elif local is None or not local['spec'].get('snapshot'):
         raise Refusal(f'{DRIVER} has no snapshot {handle}')
     elif error := status_of(local).get('error'):

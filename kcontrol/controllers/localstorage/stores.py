@@ -155,8 +155,10 @@ async def publish(c: Ctx, store: str) -> Result | None:
         if (known := held.pop(name, None)) is None:
             wanted = {
                 'metadata': {'name': name, 'namespace': NAMESPACE, 'labels': {STORE: store}},
-                'storageClassName': storage, 'nodeTopology': {'matchLabels': {STORE: store}}, 'capacity': room,
-            }  # fmt: skip
+                'storageClassName': storage,
+                'nodeTopology': {'matchLabels': {STORE: store}},
+                'capacity': room,
+            }
             with contextlib.suppress(AlreadyExists):
                 await c.client.create(CSISTORAGECAPACITIES, wanted)
         elif quantity.parse(known.get('capacity') or '-1') != quantity.parse(room):

@@ -88,12 +88,16 @@ def _on_slice(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 @controller(
-    'networkpolicypeers', primary=NAMESPACES, concerns=_on_namespace, workers=4,
+    'networkpolicypeers',
+    primary=NAMESPACES,
+    concerns=_on_namespace,
+    workers=4,
     watches=[
         Watching(NETWORKPOLICIES, _on_policy, {LABEL: lambda policy: {g.name for g in groups_of(policy)}}),
-        Watching(PODS, _on_pod), Watching(ENDPOINTSLICES, _on_slice, {LABEL: group_of}),
+        Watching(PODS, _on_pod),
+        Watching(ENDPOINTSLICES, _on_slice, {LABEL: group_of}),
     ],
-)  # fmt: skip
+)
 async def publish(c: Ctx, key: str) -> Result | None:
     """Keep the EndpointSlices of one peer group up to date. `key` is the group's name."""
     if not c.informer(NETWORKPOLICIES).store.by_index(LABEL, key):

@@ -77,16 +77,23 @@ def unknown_conditions(node: Obj, now: datetime) -> list[Obj]:
     for kind in _WATCHED:
         condition = by_type.get(kind)
         if condition is None:
-            held.append({
-                'type': kind, 'status': 'Unknown', 'reason': 'NodeStatusNeverUpdated',
-                'message': 'Kubelet never posted node status.', 'lastTransitionTime': format_time(now),
-                'lastHeartbeatTime': node['metadata'].get('creationTimestamp') or format_time(now),
-            })  # fmt: skip
+            held.append(
+                {
+                    'type': kind,
+                    'status': 'Unknown',
+                    'reason': 'NodeStatusNeverUpdated',
+                    'message': 'Kubelet never posted node status.',
+                    'lastTransitionTime': format_time(now),
+                    'lastHeartbeatTime': node['metadata'].get('creationTimestamp') or format_time(now),
+                }
+            )
         elif condition.get('status') != 'Unknown':
             condition |= {
-                'status': 'Unknown', 'reason': 'NodeStatusUnknown',
-                'message': 'Kubelet stopped posting node status.', 'lastTransitionTime': format_time(now),
-            }  # fmt: skip
+                'status': 'Unknown',
+                'reason': 'NodeStatusUnknown',
+                'message': 'Kubelet stopped posting node status.',
+                'lastTransitionTime': format_time(now),
+            }
     return held
 
 

@@ -33,8 +33,11 @@ class Doomed:
 _ORPHANED, _UNSCHEDULED = 'PodGC: node no longer exists', 'PodGC: unscheduled and terminating'
 _OUT_OF_SERVICE, _TOO_MANY = 'PodGC: node out-of-service', 'PodGC: too many finished pods'
 _LABELS = {
-    _ORPHANED: 'orphaned', _UNSCHEDULED: 'unscheduled', _OUT_OF_SERVICE: 'out-of-service', _TOO_MANY: 'terminated',
-}  # fmt: skip
+    _ORPHANED: 'orphaned',
+    _UNSCHEDULED: 'unscheduled',
+    _OUT_OF_SERVICE: 'out-of-service',
+    _TOO_MANY: 'terminated',
+}
 
 
 def node_of(pod: Obj) -> str:

@@ -225,9 +225,12 @@ def plan_status(
 def _failed(failure: tuple[str, str], now: datetime) -> Obj:
     reason, message = failure
     return {
-        'type': 'ReplicaFailure', 'status': 'True', 'lastTransitionTime': format_time(now),
-        'reason': reason, 'message': message,
-    }  # fmt: skip
+        'type': 'ReplicaFailure',
+        'status': 'True',
+        'lastTransitionTime': format_time(now),
+        'reason': reason,
+        'message': message,
+    }
 
 
 def pod_from_template(owner: Obj, reference: Obj, template: Obj) -> Obj:

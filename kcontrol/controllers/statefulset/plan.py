@@ -187,10 +187,15 @@ def plan_status(view: View) -> Obj:
         current, counts['currentReplicas'] = view.update, counts['updatedReplicas']
     old = {k: v for k, v in status_of(view.owner).items() if k not in counts}
     old.setdefault('collisionCount', 0)
-    return old | {k: v for k, v in counts.items() if v or k in ('replicas', 'availableReplicas')} | {
-        'currentRevision': current, 'updateRevision': view.update,
-        'observedGeneration': view.owner['metadata'].get('generation', 0),
-    }  # fmt: skip
+    return (
+        old
+        | {k: v for k, v in counts.items() if v or k in ('replicas', 'availableReplicas')}
+        | {
+            'currentRevision': current,
+            'updateRevision': view.update,
+            'observedGeneration': view.owner['metadata'].get('generation', 0),
+        }
+    )
 
 
 def live_revisions(view: View) -> set[str]:

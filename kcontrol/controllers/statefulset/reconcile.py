@@ -106,9 +106,12 @@ def _words(c: Ctx, owner: Obj) -> Words:
         f'in StatefulSet {name_of(owner)} failed error: {{error}}',
     )
     return Words(
-        f'{create} Pod {{name}} {done}', f'{create} Pod {{name}} {wrong}', f'{delete} Pod {{name}} {done}',
-        f'{delete} Pod {{name}} {wrong}', expects_namesakes=True,
-    )  # fmt: skip
+        f'{create} Pod {{name}} {done}',
+        f'{create} Pod {{name}} {wrong}',
+        f'{delete} Pod {{name}} {done}',
+        f'{delete} Pod {{name}} {wrong}',
+        expects_namesakes=True,
+    )
 
 
 async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:

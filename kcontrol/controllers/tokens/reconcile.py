@@ -75,10 +75,11 @@ async def _without_account(c: Ctx, secret: Obj, key: str) -> Result | None:
 async def _token(c: Ctx, secret: Obj, account: Obj) -> str:
     bound = {'apiVersion': 'v1', 'kind': 'Secret', 'name': name_of(secret), 'uid': uid_of(secret)}
     body = {
-        'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenRequest',
+        'apiVersion': 'authentication.k8s.io/v1',
+        'kind': 'TokenRequest',
         'metadata': {'namespace': namespace_of(account), 'name': name_of(account)},
         'spec': {'audiences': [], 'expirationSeconds': LASTS_S, 'boundObjectRef': bound},
-    }  # fmt: skip
+    }
     answer = await c.client.create(SERVICEACCOUNTS, body, subresource='token', name=name_of(account))
     return str(answer['status']['token'])
 

@@ -21,9 +21,13 @@ from kcore.tasks import BadSetting
 log = structlog.get_logger('kcontrol.scheduler')
 
 PROCESS_FIELDS = (
-    'clientConnection', 'leaderElection', 'parallelism', 'delayCacheUntilActive', 'enableProfiling',
+    'clientConnection',
+    'leaderElection',
+    'parallelism',
+    'delayCacheUntilActive',
+    'enableProfiling',
     'enableContentionProfiling',
-)  # fmt: skip
+)
 """Fields that configure upstream's process and affect no placement. The manager's flags apply instead."""
 
 

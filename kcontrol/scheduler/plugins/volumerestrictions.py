@@ -18,9 +18,12 @@ DISK_TAKEN = Rejection(('node(s) had no available disk',))
 CLAIM_TAKEN = Rejection(
     ('node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode',)
 )
-CLAIM_IN_USE = Rejection((
-    'node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod',
-))  # fmt: skip
+CLAIM_IN_USE = Rejection(
+    (
+        'node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode '
+        'already in-use by another pod',
+    )
+)
 DISKS = {
     'gcePersistentDisk': ('pdName',),
     'awsElasticBlockStore': ('volumeID',),

@@ -23,16 +23,25 @@ from kcore.cel.values import NoOverload, type_name
 _SIGNATURE = re.compile(r'(?:(?P<receiver>[\w.|<,>]+)\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)')
 LIBRARIES: Mapping[str, Table] = {
     'standard': {**operators.STANDARD, **conversions.STANDARD, **strings.STANDARD, **times.STANDARD},
-    'optionals': operators.OPTIONALS, 'two variables': operators.TWO_VARIABLES,
-    'strings': strings.STRINGS, 'regex': strings.REGEX, 'patches': strings.PATCHES,
+    'optionals': operators.OPTIONALS,
+    'two variables': operators.TWO_VARIABLES,
+    'strings': strings.STRINGS,
+    'regex': strings.REGEX,
+    'patches': strings.PATCHES,
     'formatting': conversions.FORMATTING,
-    'lists': lists.LISTS, 'list extensions': lists.EXTENSIONS, 'includes': lists.INCLUDES, 'sets': lists.SETS,
-    'quantities': units.QUANTITIES, 'semver': units.SEMVER,
-    'addresses': network.ADDRESSES, 'urls': network.URLS,
+    'lists': lists.LISTS,
+    'list extensions': lists.EXTENSIONS,
+    'includes': lists.INCLUDES,
+    'sets': lists.SETS,
+    'quantities': units.QUANTITIES,
+    'semver': units.SEMVER,
+    'addresses': network.ADDRESSES,
+    'urls': network.URLS,
     'formats': formats.FORMATS_BY_NAME,
-    'authorizer': authorizer.AUTHORIZER, 'selectors': authorizer.SELECTORS,
+    'authorizer': authorizer.AUTHORIZER,
+    'selectors': authorizer.SELECTORS,
     'extras': extras.EXTRAS,
-}  # fmt: skip
+}
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,17 @@ from kcore.meta.patch.merge import merge_patch, two_way_merge_patch
 from kcore.meta.patch.strategic import REPEATS_MAX, strategic_merge_patch
 
 __all__ = [
-    'COPIED_BYTES_MAX', 'MAX_JSON_PATCH_OPERATIONS', 'REJECTED', 'REPEATS_MAX', 'BadPatch', 'Obj', 'PatchError',
-    'PatchFailed', 'PatchTooLarge', 'json_patch', 'merge_patch', 'strategic_merge_patch', 'two_way_merge_patch',
-]  # fmt: skip
+    'COPIED_BYTES_MAX',
+    'MAX_JSON_PATCH_OPERATIONS',
+    'REJECTED',
+    'REPEATS_MAX',
+    'BadPatch',
+    'Obj',
+    'PatchError',
+    'PatchFailed',
+    'PatchTooLarge',
+    'json_patch',
+    'merge_patch',
+    'strategic_merge_patch',
+    'two_way_merge_patch',
+]

@@ -68,9 +68,12 @@ def _devices(_: click.Context, _option: click.Parameter, values: Sequence[str]) 
 
 
 DEVICES = click.option(
-    '--devices', metavar='NAME=COUNT|FILE', multiple=True, callback=_devices,
+    '--devices',
+    metavar='NAME=COUNT|FILE',
+    multiple=True,
+    callback=_devices,
     help="Devices of each node for ResourceClaims, such as gpu=2; may be repeated. '' removes them.",
-)  # fmt: skip
+)
 
 
 def from_options(command: Command) -> Command:
@@ -79,9 +82,12 @@ def from_options(command: Command) -> Command:
         '--trust', is_flag=True, help='With --from: let the file have pods that reach this machine, and any size.'
     )
     source = click.option(
-        '--from', 'source', metavar='FILE', type=_NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path)),
+        '--from',
+        'source',
+        metavar='FILE',
+        type=_NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path)),
         help='Make the new cluster a copy of one that `kctl cluster save` has written.',
-    )  # fmt: skip
+    )
     return source(trust(command))
 
 

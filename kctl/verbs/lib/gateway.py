@@ -127,10 +127,15 @@ class Gateway:
     async def _tunnel(self, request: web.Request, headers: CIMultiDict[str]) -> web.StreamResponse:
         config, server = self._transport.config, URL(self._transport.server)
         protocols = ', '.join(p for p in _protocols(request.headers) if not p.startswith(TOKEN_PROTOCOL))
-        headers.update({
-            'Host': server.raw_authority, 'User-Agent': USER_AGENT, 'Connection': 'Upgrade', 'Upgrade': 'websocket',
-            'Sec-WebSocket-Protocol': protocols,
-        })  # fmt: skip
+        headers.update(
+            {
+                'Host': server.raw_authority,
+                'User-Agent': USER_AGENT,
+                'Connection': 'Upgrade',
+                'Upgrade': 'websocket',
+                'Sec-WebSocket-Protocol': protocols,
+            }
+        )
         if config.token:
             headers['Authorization'] = f'Bearer {config.token}'
         address = upgrade.Address(server.host or '', server.port or 443, config.ssl_context())

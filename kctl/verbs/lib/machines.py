@@ -39,9 +39,13 @@ def _taints(_: click.Context, option: click.Parameter, values: Sequence[str]) ->
 
 
 NODE_TAINT = click.option(
-    '--node-taint', 'taints', metavar='KEY[=VALUE]:EFFECT', multiple=True, callback=_taints,
+    '--node-taint',
+    'taints',
+    metavar='KEY[=VALUE]:EFFECT',
+    multiple=True,
+    callback=_taints,
     help='A taint that the node has from its first moment; may be repeated.',
-)  # fmt: skip
+)
 
 
 def secret_from(file: Path, option: str, what: str, env: Env) -> str:

@@ -22,9 +22,13 @@ CONTROLLER_REVISIONS = Resource('apps', 'v1', 'controllerrevisions', 'Controller
 REVISION = 'deployment.kubernetes.io/revision'
 CAUSE = 'kubernetes.io/change-cause'
 OWN_NOTES = (
-    LAST_APPLIED, REVISION, f'{REVISION}-history', 'deployment.kubernetes.io/desired-replicas',
-    'deployment.kubernetes.io/max-replicas', 'deprecated.deployment.rollback.to',
-)  # fmt: skip
+    LAST_APPLIED,
+    REVISION,
+    f'{REVISION}-history',
+    'deployment.kubernetes.io/desired-replicas',
+    'deployment.kubernetes.io/max-replicas',
+    'deprecated.deployment.rollback.to',
+)
 """The annotations of a Deployment that a rollback does not take from the ReplicaSet."""
 
 
@@ -70,10 +74,16 @@ def _statefulset(name: str, spec: Obj, status: Obj, _obj: Obj) -> tuple[str, boo
             return f'{waiting} {updated} out of {asked} new pods have been updated...', False
         return f'partitioned roll out complete: {updated} new pods have been updated...', True
     if status.get('updateRevision') != status.get('currentRevision'):
-        return f'waiting for statefulset rolling update to complete {updated} pods at revision ' \
-               f'{status.get("updateRevision")}...', False  # fmt: skip
-    return f'statefulset rolling update complete {status.get("currentReplicas", 0)} pods at revision ' \
-           f'{status.get("currentRevision")}...', True  # fmt: skip
+        return (
+            f'waiting for statefulset rolling update to complete {updated} pods at revision '
+            f'{status.get("updateRevision")}...',
+            False,
+        )
+    return (
+        f'statefulset rolling update complete {status.get("currentReplicas", 0)} pods at revision '
+        f'{status.get("currentRevision")}...',
+        True,
+    )
 
 
 def _daemonset(name: str, _spec: Obj, status: Obj, _obj: Obj) -> tuple[str, bool]:

@@ -9,9 +9,15 @@ from collections.abc import Iterator, Sequence
 import click
 
 SYNONYMS = (
-    {'ls', 'list', 'get'}, {'rm', 'remove', 'delete', 'destroy'}, {'up', 'start'}, {'down', 'stop'},
-    {'load', 'import'}, {'status', 'info'}, {'node', 'no'}, {'pod', 'po'},
-)  # fmt: skip
+    {'ls', 'list', 'get'},
+    {'rm', 'remove', 'delete', 'destroy'},
+    {'up', 'start'},
+    {'down', 'stop'},
+    {'load', 'import'},
+    {'status', 'info'},
+    {'node', 'no'},
+    {'pod', 'po'},
+)
 HARMLESS = frozenset(
     (
         'annotate', 'api-resources', 'api-versions', 'apply', 'backup', 'cluster', 'cluster-info', 'completion',

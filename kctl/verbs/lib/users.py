@@ -56,8 +56,11 @@ def _approve(session: Session, target: Target, csr: Obj, user: str) -> None:
     }
     try:
         session.http.call(
-            'PUT', f'{target.path}/approval', None, {**csr, 'status': {'conditions': [condition]}},
-        )  # fmt: skip
+            'PUT',
+            f'{target.path}/approval',
+            None,
+            {**csr, 'status': {'conditions': [condition]}},
+        )
     except Refused as e:
         raise CommandError(f'the certificate of {user} may not be approved by you: {e.text()}') from e
 

@@ -39,13 +39,21 @@ def _validation(ctx: click.Context, option: click.Parameter, value: str) -> str:
 
 
 DRY_RUN = click.option(
-    '--dry-run', cls=flags.Option, alone='client', default='none', callback=_dry_run,
+    '--dry-run',
+    cls=flags.Option,
+    alone='client',
+    default='none',
+    callback=_dry_run,
     help='client: send no change; server: let the server check it without storing it.',
-)  # fmt: skip
+)
 VALIDATE = click.option(
-    '--validate', cls=flags.Option, alone='strict', default='strict', callback=_validation,
+    '--validate',
+    cls=flags.Option,
+    alone='strict',
+    default='strict',
+    callback=_validation,
     help='What an unknown field causes: strict, warn or ignore.',
-)  # fmt: skip
+)
 OUTPUT = click.option('-o', '--output', default='', help='name, yaml, json, jsonpath=…')
 FIELD_MANAGER = click.option('--field-manager', default='', help='Name to own the fields under.')
 

@@ -133,10 +133,17 @@ class LayerStore:
         packed = os.stat(blob).st_size
         async with self.draft() as draft:
             applied = await unpacker.call(
-                self._env, self._ids, 'unpack', layers=str(self._layers), draft=str(draft), blob=str(blob),
-                diff_id=layer.diff_id, below=[name_of(chain) for chain in layer.below],
-                bytes_max=limits.bytes_max(packed), entries_max=limits.entries_max(packed),
-            )  # fmt: skip
+                self._env,
+                self._ids,
+                'unpack',
+                layers=str(self._layers),
+                draft=str(draft),
+                blob=str(blob),
+                diff_id=layer.diff_id,
+                below=[name_of(chain) for chain in layer.below],
+                bytes_max=limits.bytes_max(packed),
+                entries_max=limits.entries_max(packed),
+            )
             write_state(self._env.disk, draft / METADATA, {**asdict(layer), **applied})
             self._set_aside(layer.chain)  # its metadata were damaged after it was verified
             self._env.disk.rename(draft, self.path(layer.chain).parent)

@@ -288,9 +288,15 @@ class Repository:
         proxy = proxy_of(url)
         try:
             return await self._web.http.request(
-                method, url, headers={**_HEADERS, **headers}, data=body, allow_redirects=False, timeout=_TIMEOUT,
-                proxy=proxy if proxy and proxy.scheme not in SOCKS else None, ssl=self._tls(url),
-            )  # fmt: skip
+                method,
+                url,
+                headers={**_HEADERS, **headers},
+                data=body,
+                allow_redirects=False,
+                timeout=_TIMEOUT,
+                proxy=proxy if proxy and proxy.scheme not in SOCKS else None,
+                ssl=self._tls(url),
+            )
         except (aiohttp.ClientError, TimeoutError) as e:
             text = f'failed to do request: {method.title()} "{url.with_query(None)}": {_failure(e)}'
             raise RegistryUnreachable(text) from e

@@ -168,8 +168,17 @@ def _image(store: LayerStore, reference: Reference, stored: StoredImage) -> Imag
     config = stored.config
     pinned = next((name for name in stored.digests if name.startswith(f'{reference.name}@{reference.digest}')), '')
     return Image(
-        str(reference), pinned or stored.id, config.entrypoint, config.cmd, config.env, stored.size_bytes,
+        str(reference),
+        pinned or stored.id,
+        config.entrypoint,
+        config.cmd,
+        config.env,
+        stored.size_bytes,
         layers=tuple(str(store.path(chain)) for chain in reversed(stored.chain)),
-        user=config.user, cwd=config.cwd, stop_signal=config.stop_signal, digest=pinned.partition('@')[2],
-        volumes=config.volumes, logins=tuple(stored.logins.get(reference.name, ())),
-    )  # fmt: skip
+        user=config.user,
+        cwd=config.cwd,
+        stop_signal=config.stop_signal,
+        digest=pinned.partition('@')[2],
+        volumes=config.volumes,
+        logins=tuple(stored.logins.get(reference.name, ())),
+    )

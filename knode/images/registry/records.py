@@ -105,9 +105,11 @@ class Records:
         for name in dict.fromkeys(reference.name for reference in references):
             old = _allowed(old, name, marks)
         image = replace(
-            old, tags=tuple(dict.fromkeys((*old.tags, *tags))), digests=tuple(dict.fromkeys((*old.digests, *digests))),
+            old,
+            tags=tuple(dict.fromkeys((*old.tags, *tags))),
+            digests=tuple(dict.fromkeys((*old.digests, *digests))),
             loaded=old.loaded or image.loaded,
-        )  # fmt: skip
+        )
         self._write(image)
         return image
 

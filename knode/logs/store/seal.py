@@ -14,13 +14,13 @@ from kcore.statefile import Damaged
 COLUMNS = {
     'streams': '@id, @labels, @lines, @last',
     'blocks': '@rowid, @stream, @line, @lines, @first, @last, @size, @tier, '
-              'typeof(@words), typeof(@stamps), typeof(@text)',
+    'typeof(@words), typeof(@stamps), typeof(@text)',
     'cursors': '@path, @file, @offset, @unfinished',
     'forwarded': '@stream, @target, @lines',
     'losses': '@reason, @last',
     'arrivals': '@block, @at',
     'running': '@seconds',
-}  # fmt: skip
+}
 _CHANGES = {'INSERT': ('+ NEW',), 'DELETE': ('- OLD',), 'UPDATE': ('+ NEW', '- OLD')}
 
 

@@ -160,8 +160,9 @@ class Store:
             'SELECT count(*), min(line), sum(lines), min(tier), max(tier), max(size + 30 * lines), '
             'max(last) - min(first) FROM '
             '(SELECT line, lines, tier, size, first, last FROM blocks WHERE stream = ? ORDER BY line DESC LIMIT ?)',
-            stream, MERGED_BLOCKS,
-        )  # fmt: skip
+            stream,
+            MERGED_BLOCKS,
+        )
         alike = count == MERGED_BLOCKS and tier == top_tier and line + lines == end
         if not alike or largest > SMALL_BYTES or span > self._merge_span:
             return False
@@ -189,8 +190,13 @@ class Store:
         rows = self._sql(
             'SELECT max(line, ?), min(line + lines, ?), first, last, size FROM blocks INDEXED BY blocks_by_line '
             'WHERE stream = ? AND line + lines > ? AND last >= ? AND first < ? ORDER BY line',
-            line, stream.lines, stream.id, line, start, end,
-        )  # fmt: skip
+            line,
+            stream.lines,
+            stream.id,
+            line,
+            start,
+            end,
+        )
         return [Span(stream, *row) for row in rows if row[0] < row[1]]
 
     def may_match(self, span: Span, test: Callable[[bytes], bool]) -> bool:
@@ -219,8 +225,9 @@ class Store:
         rows = self._sql(
             'SELECT id, labels, s.lines, ifnull(f.lines, 0) AS sent FROM streams s '
             'LEFT JOIN forwarded f ON stream = id AND target = ? WHERE sent < s.lines ORDER BY s.lines - sent LIMIT ?',
-            target, most,
-        )  # fmt: skip
+            target,
+            most,
+        )
         return [(Stream(*row[:3]), row[3]) for row in rows]
 
     def mark_sent(self, target: str, positions: Mapping[int, int]) -> None:

@@ -55,17 +55,24 @@ class DnsServer:
         """TCP connections whose buffer may hold a complete query."""
         labels = ('server', 'zone', 'view')
         self._requests = Counter(
-            'coredns_dns_requests', 'Counter of DNS requests made per zone, protocol and family.',
-            (*labels, 'proto', 'family', 'type'), registry=registry,
-        )  # fmt: skip
-        self._responses = Counter(
-            'coredns_dns_responses', 'Counter of response status codes.', (*labels, 'rcode', 'plugin'),
+            'coredns_dns_requests',
+            'Counter of DNS requests made per zone, protocol and family.',
+            (*labels, 'proto', 'family', 'type'),
             registry=registry,
-        )  # fmt: skip
+        )
+        self._responses = Counter(
+            'coredns_dns_responses',
+            'Counter of response status codes.',
+            (*labels, 'rcode', 'plugin'),
+            registry=registry,
+        )
         self._duration = Histogram(
-            'coredns_dns_request_duration_seconds', 'Histogram of the time (in seconds) each request took per zone.',
-            labels, buckets=DURATION_S, registry=registry,
-        )  # fmt: skip
+            'coredns_dns_request_duration_seconds',
+            'Histogram of the time (in seconds) each request took per zone.',
+            labels,
+            buckets=DURATION_S,
+            registry=registry,
+        )
 
     @cached_property
     def _messages(self) -> ModuleType:

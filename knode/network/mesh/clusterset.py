@@ -34,9 +34,15 @@ PORT_OFFSET = 3
 
 class ClusterSet(Links):
     def __init__(
-        self, config: NodeConfig, client: Client, address: Address, *, slices: Informer, is_pod: Callable[[str], bool],
+        self,
+        config: NodeConfig,
+        client: Client,
+        address: Address,
+        *,
+        slices: Informer,
+        is_pod: Callable[[str], bool],
         warn: Callable[[str, str], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         assert config.tls_cert is not None
         assert config.tls_key is not None
         super().__init__(warn)
@@ -69,9 +75,13 @@ class ClusterSet(Links):
         exports, listening = self._exports, False
         work.imported = carrier = Carrier(self._address[0], MappedTable(()), work, dialler)
         listener = Listener(
-            work, exports.offers, is_node=exports.is_node, is_pod=self._is_pod, identify=exports.identify,
+            work,
+            exports.offers,
+            is_node=exports.is_node,
+            is_pod=self._is_pod,
+            identify=exports.identify,
             admit=exports.admit,
-        )  # fmt: skip
+        )
         async with self._using(carrier, listener):
             await self._slices.synced()
             while True:

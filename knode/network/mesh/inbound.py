@@ -39,11 +39,16 @@ def node_of(transport: asyncio.BaseTransport) -> str:
 
 class Listener:
     def __init__(
-        self, work: Work, offers: Offers, *, is_node: Callable[[str], bool], is_pod: Callable[[str], bool],
+        self,
+        work: Work,
+        offers: Offers,
+        *,
+        is_node: Callable[[str], bool],
+        is_pod: Callable[[str], bool],
         identify: Callable[[asyncio.BaseTransport], str] = node_of,
         admit: Callable[[str, Open], Open | None] = lambda node, request: request,
         is_ingress: Callable[[Address], bool] = lambda address: False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """is_node: whether the cluster has a node of this name. is_pod: whether this node has a pod at this address.
 
         admit:  translates a node's request; None refuses it.

@@ -36,10 +36,20 @@ from knode.node.keeper import NodeKeeper
 
 class Mesh(Links):
     def __init__(
-        self, config: NodeConfig, env: Env, client: Client, *, keeper: NodeKeeper, pool: AddressPool, pods: Informer,
-        services: Informer, slices: Informer, nodes: Informer, networks: PodNetworks,
+        self,
+        config: NodeConfig,
+        env: Env,
+        client: Client,
+        *,
+        keeper: NodeKeeper,
+        pool: AddressPool,
+        pods: Informer,
+        services: Informer,
+        slices: Informer,
+        nodes: Informer,
+        networks: PodNetworks,
         warn: Callable[[str, str], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """pods: this node's. warn: emits an event about this node."""
         assert config.tls_cert is not None
         assert config.tls_key is not None
@@ -82,10 +92,13 @@ class Mesh(Links):
         dialler = partial(Dialler, env=self._env, ports=ports, tls=self._client_tls, warn=self.warn)
         work.remote = carrier = Carrier(self._address[0], self._table(), work, dialler)
         listener = Listener(
-            work, self.offers, is_node=lambda name: self._nodes.store.get(name) is not None,
-            is_pod=lambda address: address in self._pool, admit=self._admit,
+            work,
+            self.offers,
+            is_node=lambda name: self._nodes.store.get(name) is not None,
+            is_pod=lambda address: address in self._pool,
+            admit=self._admit,
             is_ingress=partial(ingress.is_ingress, self._services, ports),
-        )  # fmt: skip
+        )
         async with self._using(carrier, listener):
             await self._nodes.synced()
             await carrier.follow(self._table())

@@ -48,9 +48,14 @@ class Outbound(Link):
 
 class Dialler:
     def __init__(
-        self, peer: Peer, env: Env, ports: Ports, *, tls: Callable[[], ssl.SSLContext | None],
+        self,
+        peer: Peer,
+        env: Env,
+        ports: Ports,
+        *,
+        tls: Callable[[], ssl.SSLContext | None],
         warn: Callable[[str, str], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """warn: emits an event about this node."""
         self.peer, self._env, self._ports, self._tls, self._warn = peer, env, ports, tls, warn
         self.links: list[Outbound] = []

@@ -194,10 +194,12 @@ class HolderClient:
             with theirs:
                 process = await self._env.processes.spawn(
                     [sys.executable, '-I', '-S', str(PROGRAM), *arguments, f'ids={self._ids}'],
-                    stdin=theirs.fileno(), stdout=listener.fileno(),
+                    stdin=theirs.fileno(),
+                    stdout=listener.fileno(),
                     env={'PATH': os.environ.get('PATH', os.defpath)},  # for `newuidmap`
-                    new_session=True, pass_fds=kept.descriptors if kept else (),
-                )  # fmt: skip
+                    new_session=True,
+                    pass_fds=kept.descriptors if kept else (),
+                )
             await process.wait()
         except BaseException:
             ours.close()

@@ -46,11 +46,16 @@ class Dnat:
         self._counts = Counter[str]()
         dispatch = nft.source_in(pods), nft.protocol(socket.IPPROTO_TCP), nft.tracked(), nft.by_destination(MAP)
         nft.commit(
-            self._netlink, nft.table(table), nft.no_table(table), nft.table(table), nft.destination_map(table, MAP),
+            self._netlink,
+            nft.table(table),
+            nft.no_table(table),
+            nft.table(table),
+            nft.destination_map(table, MAP),
             nft.base_chain(table, 'services', nft.Hook.PREROUTING, PRIORITY, 'nat'),
             nft.rule(table, 'services', *dispatch),
-            nft.chain(table, 'trial'), nft.rule(table, 'trial', nft.one_in(2)),  # a kernel without it refuses now
-        )  # fmt: skip
+            nft.chain(table, 'trial'),
+            nft.rule(table, 'trial', nft.one_in(2)),  # a kernel without it refuses now
+        )
 
     def update(self, routes: Mapping[Address, Route]) -> None:
         """Apply the routes in one transaction, because the kernel checks the whole table each time. Raises OSError."""

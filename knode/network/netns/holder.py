@@ -33,9 +33,14 @@ class Holder:
         self._selector = selectors.DefaultSelector()
         self._selector.register(listener, selectors.EVENT_READ, self._accept)
         self._orders: dict[str, Callable[..., list[int]]] = {
-            'add': self._add, 'join': self._join, 'leave': self._leave, 'sockets': self._sockets,
-            'probe': self._probe, 'node': self._node, 'find node': self._find_node,
-        }  # fmt: skip
+            'add': self._add,
+            'join': self._join,
+            'leave': self._leave,
+            'sockets': self._sockets,
+            'probe': self._probe,
+            'node': self._node,
+            'find node': self._find_node,
+        }
 
     def welcome(self, agent: socket.socket) -> None:
         """Accept an agent, and send it the descriptors of the namespaces."""

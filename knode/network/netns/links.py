@@ -155,9 +155,15 @@ def pod_of_route(body: bytes) -> str:
 
 
 def route(
-    target: str, prefix: int, index: int, *, gateway: str = '', source: str = '', kind: int = UNICAST,
+    target: str,
+    prefix: int,
+    index: int,
+    *,
+    gateway: str = '',
+    source: str = '',
+    kind: int = UNICAST,
     table: int = TABLE_MAIN,
-) -> Message:  # fmt: skip
+) -> Message:
     scope = SCOPE_HOST if kind == LOCAL else SCOPE_EVERYWHERE if gateway else SCOPE_LINK
     head = _ROUTE.pack(socket.AF_INET, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
     body = head + attribute(RTA_DST, ip(target)) + u32(RTA_OIF, index)

@@ -211,9 +211,13 @@ SOURCE, DESTINATION = payload(Header.NETWORK, 12, 4), payload(Header.NETWORK, 16
 def masked(mask: bytes, flip: bytes = b'') -> bytes:
     """Keep these bits of the register, then flip some."""
     return _expression(
-        'bitwise', _number(1, REGISTER), _number(2, REGISTER), _number(3, len(mask)), nest(4, attribute(1, mask)),
+        'bitwise',
+        _number(1, REGISTER),
+        _number(2, REGISTER),
+        _number(3, len(mask)),
+        nest(4, attribute(1, mask)),
         nest(5, attribute(1, flip or bytes(len(mask)))),
-    )  # fmt: skip
+    )
 
 
 def source_in(network: IPv4Network) -> bytes:

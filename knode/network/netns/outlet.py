@@ -30,9 +30,16 @@ BACKLOG = 1024
 
 class Outlet:
     def __init__(
-        self, listener: socket.socket, datagrams: socket.socket, queue: socket.socket, rules: socket.socket,
-        pods: IPv4Network, *, features: Features, meshed: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        listener: socket.socket,
+        datagrams: socket.socket,
+        queue: socket.socket,
+        rules: socket.socket,
+        pods: IPv4Network,
+        *,
+        features: Features,
+        meshed: bool = False,
+    ) -> None:
         """All four sockets are in the router's namespace. `queue` and `rules` are NETLINK_NETFILTER sockets.
 
         pods: addresses of the node's pods. meshed: the cluster may have other machines. Raises OSError.

@@ -80,8 +80,12 @@ def _mac(address: str) -> bytes:
 
 def _tunnel(lower: int, address: str, pods: IPv4Network) -> bytes:
     """The attributes of the VXLAN device. Its network identifier is the cluster's /16."""
-    return b''.join((
-        u32(IFLA_VXLAN_ID, int(pods[0]) >> 16), u32(IFLA_VXLAN_LINK, lower),
-        attribute(IFLA_VXLAN_LOCAL, links.ip(address)), attribute(IFLA_VXLAN_LEARNING, b'\0'),
-        attribute(IFLA_VXLAN_PORT, VXLAN_PORT.to_bytes(2)),
-    ))  # fmt: skip
+    return b''.join(
+        (
+            u32(IFLA_VXLAN_ID, int(pods[0]) >> 16),
+            u32(IFLA_VXLAN_LINK, lower),
+            attribute(IFLA_VXLAN_LOCAL, links.ip(address)),
+            attribute(IFLA_VXLAN_LEARNING, b'\0'),
+            attribute(IFLA_VXLAN_PORT, VXLAN_PORT.to_bytes(2)),
+        )
+    )

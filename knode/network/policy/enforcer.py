@@ -33,9 +33,18 @@ PAUSE_S = 0.02
 
 class Enforcer:
     def __init__(
-        self, clock: Clock, networks: PodNetworks, pool: AddressPool, workers: LocalPods, cluster_dns: str,
-        *, policies: Informer, slices: Informer, pods: Informer, saved: SavedEgress,
-    ) -> None:  # fmt: skip
+        self,
+        clock: Clock,
+        networks: PodNetworks,
+        pool: AddressPool,
+        workers: LocalPods,
+        cluster_dns: str,
+        *,
+        policies: Informer,
+        slices: Informer,
+        pods: Informer,
+        saved: SavedEgress,
+    ) -> None:
         self._networks, self._pool, self._workers, self._dns = networks, pool, workers, cluster_dns
         self._policies, self._slices, self._pods = policies, slices, pods
         self._clock, self._saved = clock, saved

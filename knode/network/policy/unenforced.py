@@ -21,9 +21,14 @@ PAUSE_S = 0.1
 
 class Unenforced:
     def __init__(
-        self, client: Client, events: EventRecorder, workers: LocalPods,
-        *, policies: Informer, pods: Informer,
-    ) -> None:  # fmt: skip
+        self,
+        client: Client,
+        events: EventRecorder,
+        workers: LocalPods,
+        *,
+        policies: Informer,
+        pods: Informer,
+    ) -> None:
         """The informer `policies` must be indexed by NAMESPACE_INDEX."""
         self._client, self._events, self._states = client, events, workers.states
         self._policies, self._pods = policies.store, pods.store

@@ -23,9 +23,12 @@ _ADDRESS = struct.Struct('>2xH4s8x')
 
 class Datagrams:
     def __init__(
-        self, listener: socket.socket, between: Callable[[Address, Address, Then], None],
-        lead: Callable[[Address], Lead | None], work: Work,
-    ) -> None:  # fmt: skip
+        self,
+        listener: socket.socket,
+        between: Callable[[Address, Address, Then], None],
+        lead: Callable[[Address], Lead | None],
+        work: Work,
+    ) -> None:
         """listener: receives the first datagram of each flow. lead: returns a destination's route, or None.
 
         between: makes a socket in the pods' network that has a server's address and is connected to one client.

@@ -20,9 +20,13 @@ class Dial:
     __slots__ = ('_client', '_order', '_patience_s', '_then', '_work', 'backend')
 
     def __init__(
-        self, client: str, order: list[Backend], work: Work, then: Callable[[Sink | None, Backend], None],
+        self,
+        client: str,
+        order: list[Backend],
+        work: Work,
+        then: Callable[[Sink | None, Backend], None],
         patience_s: float = CONNECT_S,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """client: the address that backends shall see."""
         self._client, self._order, self._work, self._then = client, order, work, then
         self._patience_s = patience_s

@@ -38,10 +38,13 @@ class HealthPort:
 
     def answer(self) -> bytes:
         namespace, _, name = self.health.service.partition('/')
-        body = orjson.dumps({
-            'service': {'namespace': namespace, 'name': name},
-            'localEndpoints': self.health.local, 'serviceProxyHealthy': True,
-        })  # fmt: skip
+        body = orjson.dumps(
+            {
+                'service': {'namespace': namespace, 'name': name},
+                'localEndpoints': self.health.local,
+                'serviceProxyHealthy': True,
+            }
+        )
         status = '200 OK' if self.health.local else '503 Service Unavailable'
         head = (
             f'HTTP/1.1 {status}\r\nContent-Type: application/json\r\nX-Content-Type-Options: nosniff\r\n'

@@ -18,13 +18,16 @@ SYNC_S = (0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 
 class ProxyMetrics:
     def __init__(self, registry: CollectorRegistry) -> None:
         self.sync = Histogram(
-            'kubeproxy_sync_proxy_rules_duration_seconds', 'SyncProxyRules latency in seconds',
-            buckets=SYNC_S, registry=registry,
-        )  # fmt: skip
+            'kubeproxy_sync_proxy_rules_duration_seconds',
+            'SyncProxyRules latency in seconds',
+            buckets=SYNC_S,
+            registry=registry,
+        )
         self.synced_at = Gauge(
             'kubeproxy_sync_proxy_rules_last_timestamp_seconds',
-            'The last time proxy rules were successfully synced', registry=registry,
-        )  # fmt: skip
+            'The last time proxy rules were successfully synced',
+            registry=registry,
+        )
         self.endpoint_changes = Counter(
             'kubeproxy_sync_proxy_rules_endpoint_changes', 'Cumulative proxy rules Endpoint changes', registry=registry
         )

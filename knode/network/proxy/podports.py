@@ -91,10 +91,18 @@ class PodPorts:
         if found is None:
             return
         name, ip = self._named(uid), pod.address
-        self._set(uid, Plan({
-            frontend: Target(name, f'{uid}:{protocol}:{port}', (Backend(ip, port),))
-            for protocol, port in sorted(found)[:PORTS_MAX] for frontend in self._exposed(Frontend(protocol, ip, port))
-        }, {}, namespace_in(name)))  # fmt: skip
+        self._set(
+            uid,
+            Plan(
+                {
+                    frontend: Target(name, f'{uid}:{protocol}:{port}', (Backend(ip, port),))
+                    for protocol, port in sorted(found)[:PORTS_MAX]
+                    for frontend in self._exposed(Frontend(protocol, ip, port))
+                },
+                {},
+                namespace_in(name),
+            ),
+        )
 
     def _set(self, uid: str, plan: Plan) -> None:
         self._ports.set(f'address of {uid}', plan)

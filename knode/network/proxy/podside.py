@@ -33,9 +33,15 @@ BATCH = 96
 
 class PodSide:
     def __init__(
-        self, env: Env, networks: PodNetworks, addresses: Callable[[str], Coroutine[None, None, str]],
-        named: Callable[[str], str], egress: Egress | None = None, *, publish: Sequence[Published] = (),
-    ) -> None:  # fmt: skip
+        self,
+        env: Env,
+        networks: PodNetworks,
+        addresses: Callable[[str], Coroutine[None, None, str]],
+        named: Callable[[str], str],
+        egress: Egress | None = None,
+        *,
+        publish: Sequence[Published] = (),
+    ) -> None:
         """addresses: returns the node's podCIDR once `egress` is ready for use, and the podCIDR is not the given one.
 
         named: see PodPorts.

@@ -75,10 +75,20 @@ class Machines(Protocol):
 
 class Proxier:
     def __init__(
-        self, env: Env, facts: Callable[[], Facts], prefix: Callable[[], int], *, services: Informer, slices: Informer,
-        pods: Informer, events: EventRecorder, registry: CollectorRegistry, side: PodSide | None = None,
-        machines: Sequence[Machines] = (), listeners: Listeners | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        env: Env,
+        facts: Callable[[], Facts],
+        prefix: Callable[[], int],
+        *,
+        services: Informer,
+        slices: Informer,
+        pods: Informer,
+        events: EventRecorder,
+        registry: CollectorRegistry,
+        side: PodSide | None = None,
+        machines: Sequence[Machines] = (),
+        listeners: Listeners | None = None,
+    ) -> None:
         """slices: indexed by SERVICE_INDEX. pods: this node's. prefix: length of a node's podCIDR.
 
         side: serves pods with their own networks; None if there are none.

@@ -45,9 +45,12 @@ class Carried(Protocol):
 
 class Work:
     def __init__(
-        self, clock: Clock, prefix: Callable[[], int], networks: PodNetworks | None = None,
+        self,
+        clock: Clock,
+        prefix: Callable[[], int],
+        networks: PodNetworks | None = None,
         listeners: Listeners | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """prefix: length of a node's podCIDR. networks: the pods' own networks."""
         # The pods' part of the agent must never be without descriptors: the proxy uses half of them at most.
         room = raise_open_files()

@@ -30,16 +30,26 @@ def _by_node(part: Obj) -> Iterable[str]:
 
 class Publisher:
     def __init__(
-        self, client: Client, groups: Sequence[Group], nodes: Informer, *, label: tuple[str, str],
-        field_selector: str = '', warn: Callable[[str], object] = lambda _: None,
-    ) -> None:  # fmt: skip
+        self,
+        client: Client,
+        groups: Sequence[Group],
+        nodes: Informer,
+        *,
+        label: tuple[str, str],
+        field_selector: str = '',
+        warn: Callable[[str], object] = lambda _: None,
+    ) -> None:
         """label: marks the slices of this publisher. warn: tells the node's users of a problem."""
         self._client, self._groups, self._nodes, self._warn = client, groups, nodes, warn
         self._labels: Mapping[str, str] = dict([label])
         self._slices = Informer(
-            client, RESOURCESLICES, label_selector='='.join(label), field_selector=field_selector,
-            indexers={'node': _by_node}, transform=strip_managed_fields,
-        )  # fmt: skip
+            client,
+            RESOURCESLICES,
+            label_selector='='.join(label),
+            field_selector=field_selector,
+            indexers={'node': _by_node},
+            transform=strip_managed_fields,
+        )
         self._queue: WorkQueue[str] = WorkQueue(client.env, base_s=0.2, cap_s=60.0)
         self._moved = asyncio.Event()
         """Set when the cluster has moved to another release."""

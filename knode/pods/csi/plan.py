@@ -78,10 +78,12 @@ class Wish:
     def context(self) -> dict[str, str]:
         """The volume's attributes for NodePublishVolume, without tokens."""
         facts = {
-            'pod.name': name_of(self.pod), 'pod.namespace': namespace_of(self.pod), 'pod.uid': uid_of(self.pod),
+            'pod.name': name_of(self.pod),
+            'pod.namespace': namespace_of(self.pod),
+            'pod.uid': uid_of(self.pod),
             'serviceAccount.name': self.pod['spec'].get('serviceAccountName', ''),
             'ephemeral': 'false' if self.persistent else 'true',
-        }  # fmt: skip
+        }
         told = {f'{PREFIX}/{key}': value for key, value in facts.items()} if self.setting('podInfoOnMount') else {}
         return {**self.attributes(), **told}
 

@@ -107,9 +107,15 @@ class CsiVolumes:
             secrets, context = await self._secret(wish, 'nodePublishSecretRef'), wish.context()
             (secrets if wish.setting('serviceAccountTokenInSecrets') else context).update(await self._tokens(wish))
             request = encode(
-                (1, use.handle), (2, attachment), (3, use.staging if stages else ''), (4, use.target), (5, capability),
-                (6, int(wish.read_only)), (7, secrets), (8, context),
-            )  # fmt: skip
+                (1, use.handle),
+                (2, attachment),
+                (3, use.staging if stages else ''),
+                (4, use.target),
+                (5, capability),
+                (6, int(wish.read_only)),
+                (7, secrets),
+                (8, context),
+            )
             async with self._step(use, 'published'):
                 await self._root.make_directory(str(PurePosixPath(use.target).parent))
                 await self._call(driver, 'NodePublishVolume', request)
@@ -119,9 +125,13 @@ class CsiVolumes:
         async with self._step(use, 'staged'):
             if use.volume not in self._staged:
                 request = encode(
-                    (1, use.handle), (2, attachment), (3, use.staging), (4, wish.capability(driver.capabilities)),
-                    (5, await self._secret(wish, 'nodeStageSecretRef')), (6, wish.attributes()),
-                )  # fmt: skip
+                    (1, use.handle),
+                    (2, attachment),
+                    (3, use.staging),
+                    (4, wish.capability(driver.capabilities)),
+                    (5, await self._secret(wish, 'nodeStageSecretRef')),
+                    (6, wish.attributes()),
+                )
                 await self._root.make_directory(use.staging)
                 await self._call(driver, 'NodeStageVolume', request)
                 self._staged.add(use.volume)
@@ -234,9 +244,11 @@ class CsiVolumes:
             audience = wanted.get('audience', '')
             spec = {'audiences': [audience] * bool(audience), 'expirationSeconds': wanted.get('expirationSeconds')}
             request = {
-                'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenRequest',
-                'metadata': {'namespace': namespace_of(pod)}, 'spec': spec | {'boundObjectRef': bound},
-            }  # fmt: skip
+                'apiVersion': 'authentication.k8s.io/v1',
+                'kind': 'TokenRequest',
+                'metadata': {'namespace': namespace_of(pod)},
+                'spec': spec | {'boundObjectRef': bound},
+            }
             account = pod['spec'].get('serviceAccountName') or 'default'
             answer = await self._client.create(SERVICEACCOUNTS, request, subresource='token', name=account)
             tokens[audience] = answer['status']

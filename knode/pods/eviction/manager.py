@@ -69,9 +69,11 @@ class EvictionManager:
         self._config, self._env, self._workers, self._collector = config, env, workers, collector
         self._metrics, self._set_conditions, self._emit, self._free_images = metrics, set_conditions, emit, free_images
         self._thresholds = thresholds(
-            config.eviction_hard, config.eviction_soft, config.eviction_soft_grace_period,
+            config.eviction_hard,
+            config.eviction_soft,
+            config.eviction_soft_grace_period,
             config.eviction_minimum_reclaim,
-        )  # fmt: skip
+        )
         self._state = State()
         self.conditions: frozenset[str] = frozenset()
 
@@ -89,14 +91,16 @@ class EvictionManager:
         snapshot = self._collector.snapshot
         assert snapshot is not None
         living = {
-            w.state.uid: w for w in self._workers()
-            if w.state.holds_resources and w.state.checkpoint.verdict is None
-        }  # fmt: skip
+            w.state.uid: w for w in self._workers() if w.state.holds_resources and w.state.checkpoint.verdict is None
+        }
         seen = await self._env.disk.offload(self._see, snapshot, [w.state for w in living.values()])
         found = step(
-            self._state, self._thresholds, seen.levels, self._env.clock.monotonic(),
+            self._state,
+            self._thresholds,
+            seen.levels,
+            self._env.clock.monotonic(),
             self._config.eviction_pressure_transition_period_s,
-        )  # fmt: skip
+        )
         self._state = found.state
         if found.conditions != self.conditions:
             log.warning('node pressure changed', before=sorted(self.conditions), after=sorted(found.conditions))

@@ -79,20 +79,30 @@ def status(runs: Runs, address: str) -> Obj:
     if run.finished:
         state = {'waiting': {'reason': 'CrashLoopBackOff'}} if run.exit_code else {'terminated': _terminated(run)}
     container = {
-        'name': runs.component, 'image': IMAGE, 'imageID': '', 'restartCount': runs.restarts, 'ready': is_ready,
-        'started': not run.finished, 'containerID': f'{RUNTIME}://{runs.name}-{runs.restarts}',
+        'name': runs.component,
+        'image': IMAGE,
+        'imageID': '',
+        'restartCount': runs.restarts,
+        'ready': is_ready,
+        'started': not run.finished,
+        'containerID': f'{RUNTIME}://{runs.name}-{runs.restarts}',
         'state': state,
         'lastState': {'terminated': _terminated(last)} if last else {},
-    }  # fmt: skip
+    }
     begun = {'status': 'True', 'lastTransitionTime': run.started}
     ready = {'status': str(is_ready), 'lastTransitionTime': run.finished or run.ready or run.started}
     conditions = dict.fromkeys(('PodReadyToStartContainers', 'Initialized', 'PodScheduled'), begun)
     conditions |= dict.fromkeys(('Ready', 'ContainersReady'), ready)
     return {
-        'phase': 'Running', 'conditions': [{'type': kind, **rest} for kind, rest in conditions.items()],
-        'hostIP': address, 'hostIPs': [{'ip': address}], 'podIP': address, 'podIPs': [{'ip': address}],
-        'startTime': run.started, 'containerStatuses': [container],
-    }  # fmt: skip
+        'phase': 'Running',
+        'conditions': [{'type': kind, **rest} for kind, rest in conditions.items()],
+        'hostIP': address,
+        'hostIPs': [{'ip': address}],
+        'podIP': address,
+        'podIPs': [{'ip': address}],
+        'startTime': run.started,
+        'containerStatuses': [container],
+    }
 
 
 def _terminated(run: Run) -> Obj:

@@ -100,10 +100,8 @@ class Collector:
                 records = {r.id: r for r in state.driver.observe(handle) if r.running}
                 start_time = state.checkpoint.start_time or format_time(self._env.clock.wall())
                 found.append(
-                    _Target(
-                        meta['namespace'], meta['name'], state.uid, start_time, state.driver, handle, records
-                    )
-                )  # fmt: skip
+                    _Target(meta['namespace'], meta['name'], state.uid, start_time, state.driver, handle, records)
+                )
         return found
 
     def _account(self, found: _Found) -> Snapshot:
@@ -139,9 +137,14 @@ class Collector:
             containers.append(ContainerUse(container_id, record.name, image, record.started_ns, use))
         total = together([c.use for c in containers], now.at, meters.retired_ns)
         return PodUse(
-            target.namespace, target.name, target.uid, target.start_time,
-            sorted(containers, key=lambda c: c.name), total, target.handle.pid if target.handle.own_network else 0,
-        )  # fmt: skip
+            target.namespace,
+            target.name,
+            target.uid,
+            target.start_time,
+            sorted(containers, key=lambda c: c.name),
+            total,
+            target.handle.pid if target.handle.own_network else 0,
+        )
 
 
 def _read(clock: Clock, host: ReadHost, targets: Iterable[_Target]) -> _Found:

@@ -75,10 +75,13 @@ class _Target:
 def space(path: Path | str) -> Space:
     found = os.statvfs(path)
     return Space(
-        found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize,
+        found.f_bavail * found.f_frsize,
+        found.f_blocks * found.f_frsize,
         (found.f_blocks - found.f_bfree) * found.f_frsize,
-        found.f_ffree, found.f_files, found.f_files - found.f_ffree,
-    )  # fmt: skip
+        found.f_ffree,
+        found.f_files,
+        found.f_files - found.f_ffree,
+    )
 
 
 class Disks:
@@ -137,5 +140,7 @@ def _pod(node: Space, t: _Target) -> PodSpace:
     return PodSpace(
         {n: node.part(*usage(t.root / 'containers' / n)) for n in names},
         {n: node.part(*usage(t.root / 'logs' / n)) for n in names},
-        volumes, frozenset(on_disk), claimed,
-    )  # fmt: skip
+        volumes,
+        frozenset(on_disk),
+        claimed,
+    )

@@ -124,9 +124,11 @@ def _cadvisor(rows: Sequence[tuple[tuple[str, ...], Use, int]]) -> Iterator[Fami
 
 
 _WAYS = (
-    ('bytes', 'bytes'), ('packets', 'packets'), ('errors', 'errors encountered while'),
+    ('bytes', 'bytes'),
+    ('packets', 'packets'),
+    ('errors', 'errors encountered while'),
     ('packets_dropped', 'packets dropped while'),
-)  # fmt: skip
+)
 
 
 def _network(snapshot: Snapshot) -> Iterator[Family]:
@@ -178,9 +180,10 @@ class SpaceMetrics(Exposed):
             claims = {(pod.namespace, claim): part for pod, parts in pods for claim, part in parts.claims.values()}
             yield from _claims(claims)
             logs = _gauge(
-                'kubelet_container_log_filesystem_used_bytes', "Bytes used by the container's logs on the filesystem.",
+                'kubelet_container_log_filesystem_used_bytes',
+                "Bytes used by the container's logs on the filesystem.",
                 ('uid', 'namespace', 'pod', 'container'),
-            )  # fmt: skip
+            )
             for pod, parts in pods:
                 for name, part in parts.logs.items():
                     logs.add_metric((pod.uid, pod.namespace, pod.name, name), part.used)
@@ -248,10 +251,11 @@ class AgentMetrics(Exposed):
         mirrors = _gauge('kubelet_mirror_pods', 'The number of mirror pods the kubelet will try to create')
         mirrors.add_metric([], now.pods('true', *LIFECYCLES))
         working = _gauge(
-            'kubelet_working_pods', 'Number of pods the kubelet is actually running, by lifecycle phase, whether the '
+            'kubelet_working_pods',
+            'Number of pods the kubelet is actually running, by lifecycle phase, whether the '
             'pod is desired or was removed from the API meanwhile, and whether it is static.',
             ('lifecycle', 'config', 'static'),
-        )  # fmt: skip
+        )
         for key in itertools.product(LIFECYCLES, ORIGINS, STATIC):
             working.add_metric(key, now.working.get(key, 0))
         ephemeral = _gauge(

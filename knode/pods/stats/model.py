@@ -94,6 +94,10 @@ def together(uses: Sequence[Use], at: datetime, retired_ns: int = 0) -> Use:
     """The sum of several usages. It has a rate as soon as one of them has."""
     rates = [u.nano_cores for u in uses if u.nano_cores is not None]
     return Use(
-        at, retired_ns + sum(u.cpu_ns for u in uses), sum(u.memory_bytes for u in uses),
-        sum(u.processes for u in uses), sum(rates) if rates else None, max((u.window_s for u in uses), default=0.0),
-    )  # fmt: skip
+        at,
+        retired_ns + sum(u.cpu_ns for u in uses),
+        sum(u.memory_bytes for u in uses),
+        sum(u.processes for u in uses),
+        sum(rates) if rates else None,
+        max((u.window_s for u in uses), default=0.0),
+    )

@@ -25,20 +25,26 @@ def summary(snapshot: Snapshot, node_name: str, capacity_bytes: int) -> Obj:
     memory = {**_memory(node), 'availableBytes': max(0, capacity_bytes - node.memory_bytes)}
     return {
         'node': {
-            'nodeName': node_name, 'startTime': _boot(), 'cpu': _cpu(node), 'memory': memory,
+            'nodeName': node_name,
+            'startTime': _boot(),
+            'cpu': _cpu(node),
+            'memory': memory,
             'systemContainers': [agent],
         },
         'pods': [_pod(p) for p in snapshot.pods],
-    }  # fmt: skip
+    }
 
 
 def with_disks(document: Obj, found: Found, pods: Sequence[PodUse] = ()) -> Obj:
     """The summary document, extended by file systems, network and process ids."""
     disk = _space(found.node, found.at)
     node = {
-        **document['node'], 'fs': disk, 'runtime': {'imageFs': disk, 'containerFs': disk},
-        'rlimit': _processes(found.at), **_network(interfaces(), found.at),
-    }  # fmt: skip
+        **document['node'],
+        'fs': disk,
+        'runtime': {'imageFs': disk, 'containerFs': disk},
+        'rlimit': _processes(found.at),
+        **_network(interfaces(), found.at),
+    }
     networks = {pod.uid: _network(of_pod(pod.network_pid), found.at) for pod in pods}
     whole = [_on_disk(pod, found) | networks.get(pod['podRef']['uid'], {}) for pod in document['pods']]
     return {**document, 'node': node, 'pods': whole}
@@ -102,15 +108,24 @@ def _container(c: ContainerUse) -> Obj:
 
 def _space(part: Space, at: datetime) -> Obj:
     return {
-        'time': format_time(at), 'availableBytes': part.available, 'capacityBytes': part.capacity,
-        'usedBytes': part.used, 'inodesFree': part.inodes_free, 'inodes': part.inodes, 'inodesUsed': part.inodes_used,
-    }  # fmt: skip
+        'time': format_time(at),
+        'availableBytes': part.available,
+        'capacityBytes': part.capacity,
+        'usedBytes': part.used,
+        'inodesFree': part.inodes_free,
+        'inodes': part.inodes,
+        'inodesUsed': part.inodes_used,
+    }
 
 
 def _interface(i: Interface) -> Obj:
     return {
-        'name': i.name, 'rxBytes': i.rx_bytes, 'rxErrors': i.rx_errors, 'txBytes': i.tx_bytes, 'txErrors': i.tx_errors,
-    }  # fmt: skip
+        'name': i.name,
+        'rxBytes': i.rx_bytes,
+        'rxErrors': i.rx_errors,
+        'txBytes': i.tx_bytes,
+        'txErrors': i.tx_errors,
+    }
 
 
 def _processes(at: datetime) -> Obj:

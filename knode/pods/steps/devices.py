@@ -26,12 +26,15 @@ class Devices:
         node = str(self._host.node_root.directory) if self._host.node_root is not None else ''
         mounts = {
             path['target']: Mount(
-                path['source'], path['target'], path['read_only'], within='' if device['declared'] else node,
+                path['source'],
+                path['target'],
+                path['read_only'],
+                within='' if device['declared'] else node,
                 is_device=path['is_device'],
             )
             for device in devices
             for path in device['paths']
-        }  # fmt: skip
+        }
         notes = [
             Note('DeviceEditsIgnored', f'This node does not apply the {", ".join(device["ignored"])} of {device["id"]}')
             for device in devices

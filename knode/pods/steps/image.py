@@ -21,9 +21,12 @@ class FromImage:
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         image = container.image
         facts = replace(
-            spec.facts, image=container.spec['image'], image_id=image.id, stop_signal=signal_number(image.stop_signal),
+            spec.facts,
+            image=container.spec['image'],
+            image_id=image.id,
+            stop_signal=signal_number(image.stop_signal),
             own_root=bool(image.layers),
-        )  # fmt: skip
+        )
         if not image.layers:
             return replace(spec, env={**host_environment(), **image.env}, facts=facts), ()
         upper, work = state.paths.writable_layer(spec.name)

@@ -22,8 +22,10 @@ class Limits:
         pod, c = state.pod, container.spec
         self._qos = self._qos or qos_class(pod['spec'])
         spec = replace(
-            spec, rlimits=IMAGE_RLIMITS if spec.root else rlimits(c), limits=limits_of(pod, c, self._host.pod_pids),
+            spec,
+            rlimits=IMAGE_RLIMITS if spec.root else rlimits(c),
+            limits=limits_of(pod, c, self._host.pod_pids),
             oom_score_adj=oom_score(pod, c, self._host.allocatable, self._qos),
             facts=replace(spec.facts, **size_facts(pod['spec'], c)),
-        )  # fmt: skip
+        )
         return spec, ()

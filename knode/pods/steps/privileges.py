@@ -29,9 +29,10 @@ async def privileges(state: PodState, container: Container, spec: ContainerSpec)
         return spec, ()
     security.check(wishes, state.driver.capabilities)
     spec = replace(
-        spec, no_new_privs=wishes.get('allowPrivilegeEscalation') is False,
+        spec,
+        no_new_privs=wishes.get('allowPrivilegeEscalation') is False,
         read_only_root=bool(wishes.get('readOnlyRootFilesystem')),
-    )  # fmt: skip
+    )
     if spec.root is None:
         return _of_program(state, container.spec, wishes, spec)
     return _of_image(state, container.spec, wishes, spec, spec.root)
@@ -43,9 +44,13 @@ def _of_program(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec) -> De
     can = state.driver.capabilities
     uid, gid, groups = security.user(state.pod, c, wishes, can)
     spec = replace(
-        spec, uid=uid, gid=gid, groups=groups, capabilities=security.bounding(wishes, can),
+        spec,
+        uid=uid,
+        gid=gid,
+        groups=groups,
+        capabilities=security.bounding(wishes, can),
         facts=replace(spec.facts, user=security.identity(uid, gid, groups)),
-    )  # fmt: skip
+    )
     return spec, [Note('SecurityNotEnforced', text) for text in security.announcements(wishes, can)]
 
 
@@ -63,14 +68,20 @@ def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: R
     if can.ids is Ids.RANGE and 'fsGroup' in wishes:
         groups.append(0)  # the agent cannot give volumes another group than its own
     root = replace(
-        root, user=security.image_user(state.pod, c, wishes, root.user),
+        root,
+        user=security.image_user(state.pod, c, wishes, root.user),
         merge_groups=wishes.get('supplementalGroupsPolicy') != 'Strict',
-    )  # fmt: skip
+    )
     spec = replace(
-        spec, root=root, groups=groups, capabilities=security.bounding(wishes, can), privileged=privileged,
+        spec,
+        root=root,
+        groups=groups,
+        capabilities=security.bounding(wishes, can),
+        privileged=privileged,
         seccomp=not privileged and (wishes.get('seccompProfile') or {}).get('type') == 'RuntimeDefault',
-        own_users=own_users, unmasked=own_users and wishes.get('procMount') == 'Unmasked',
-    )  # fmt: skip
+        own_users=own_users,
+        unmasked=own_users and wishes.get('procMount') == 'Unmasked',
+    )
     notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**wishes, 'seccompProfile': None}, can)]
     if privileged and can.ids in {Ids.SINGLE, Ids.RANGE}:
         notes.append(ROOTLESS)

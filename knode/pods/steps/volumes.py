@@ -105,10 +105,14 @@ class Mounts:
 def _mount(state: PodState, m: Obj, volume: Obj, sub: str) -> Mount:
     deep, propagation = m.get('recursiveReadOnly', 'Disabled') != 'Disabled', m.get('mountPropagation') or 'None'
     return Mount(
-        str(state.paths.volumes / m['name']), m['mountPath'], _is_read_only(m, volume), sub, deep,
+        str(state.paths.volumes / m['name']),
+        m['mountPath'],
+        _is_read_only(m, volume),
+        sub,
+        deep,
         own=any(kind in volume for kind in CONTENT_KINDS) or ('emptyDir' in volume and not deep),
         propagation='' if propagation == 'None' else propagation,
-    )  # fmt: skip
+    )
 
 
 def _is_read_only(m: Obj, volume: Obj) -> bool:

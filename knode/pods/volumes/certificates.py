@@ -151,10 +151,13 @@ class PodCertificates:
     async def _request(self, pod: Obj, source: Obj, stub: bytes) -> Obj:
         """Raises ClientError, VolumeError."""
         spec = {
-            'signerName': source['signerName'], 'maxExpirationSeconds': source.get('maxExpirationSeconds'),
-            'unverifiedUserAnnotations': source.get('userAnnotations'), 'podName': name_of(pod), 'podUID': uid_of(pod),
+            'signerName': source['signerName'],
+            'maxExpirationSeconds': source.get('maxExpirationSeconds'),
+            'unverifiedUserAnnotations': source.get('userAnnotations'),
+            'podName': name_of(pod),
+            'podUID': uid_of(pod),
             'stubPKCS10Request': base64.b64encode(stub).decode(),
-        }  # fmt: skip
+        }
         account = pod['spec'].get('serviceAccountName') or 'default'
         for what, resource, name in (
             ('serviceAccount', SERVICEACCOUNTS, account),

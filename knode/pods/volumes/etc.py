@@ -16,9 +16,13 @@ SERVERS_MAX, SEARCHES_MAX = 3, 32
 NDOTS = {'ndots': '5'}
 MANAGED = '# Kubernetes-managed hosts file'
 LOCAL = (
-    '127.0.0.1\tlocalhost', '::1\tlocalhost ip6-localhost ip6-loopback', 'fe00::\tip6-localnet',
-    'fe00::\tip6-mcastprefix', 'fe00::1\tip6-allnodes', 'fe00::2\tip6-allrouters',
-)  # fmt: skip
+    '127.0.0.1\tlocalhost',
+    '::1\tlocalhost ip6-localhost ip6-loopback',
+    'fe00::\tip6-localnet',
+    'fe00::\tip6-mcastprefix',
+    'fe00::1\tip6-allnodes',
+    'fe00::2\tip6-allrouters',
+)
 
 
 def hostname(pod: Obj, *, own_network: bool = False) -> str:

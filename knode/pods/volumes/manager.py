@@ -132,9 +132,18 @@ class Volumes:
 
     async def _set_up(self, pod: Obj, spec: Obj) -> None:
         volume = Volume(
-            self._host, self._state, pod, spec, self._fetch, self._select, self._tokens, self._certificates,
-            self._unwritten, self._sizes, self._nested,
-        )  # fmt: skip
+            self._host,
+            self._state,
+            pod,
+            spec,
+            self._fetch,
+            self._select,
+            self._tokens,
+            self._certificates,
+            self._unwritten,
+            self._sizes,
+            self._nested,
+        )
         if volume.type not in TYPES:
             raise VolumeError(f'volume type {volume.type} is not supported by this node')
         await TYPES[volume.type](volume)

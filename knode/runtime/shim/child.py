@@ -84,9 +84,15 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, tty: b
 
 
 def _become(
-    spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, report: socket.socket, parent: int, tty: bool,
+    spec: Mapping[str, Any],
+    stdio: Sequence[int],
+    users: Users,
+    *,
+    report: socket.socket,
+    parent: int,
+    tty: bool,
     beside: int,
-) -> None:  # fmt: skip
+) -> None:
     """Set up the forked child and exec; never returns. It reports one line of JSON, then the reason of any failure."""
     try:
         host_pid = int(os.readlink('/proc/self'))
@@ -179,9 +185,12 @@ def _arrange_mounts(spec: Mapping[str, Any], beside: int, *, tty: bool) -> None:
             rootfs.enter(spec, tty=tty)
         else:
             mounts.mount_all(
-                spec['mounts'], str(spec['staging']), read_only_root=bool(spec.get('read_only_root')),
-                own_proc=bool(spec['own_proc']), groups=spec.get('cgroup_view'),
-            )  # fmt: skip
+                spec['mounts'],
+                str(spec['staging']),
+                read_only_root=bool(spec.get('read_only_root')),
+                own_proc=bool(spec['own_proc']),
+                groups=spec.get('cgroup_view'),
+            )
     except mounts.MountError as e:
         raise StartError(f'error mounting volumes: {e}') from e
     except OSError as e:

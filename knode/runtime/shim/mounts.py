@@ -97,9 +97,13 @@ def is_key(path: str) -> bool:
 
 
 def mount_all(
-    mounts: Sequence[Mapping[str, Any]], staging: str, *, read_only_root: bool, own_proc: bool,
+    mounts: Sequence[Mapping[str, Any]],
+    staging: str,
+    *,
+    read_only_root: bool,
+    own_proc: bool,
     groups: Mapping[str, Any] | None = None,
-) -> None:  # fmt: skip
+) -> None:
     """Enter a new mount namespace and put every mount in its place. Only for a child that will exec. Raises OSError.
 
     mounts:    each a `knode.runtime.driver.Mount` as JSON.

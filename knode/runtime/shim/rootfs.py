@@ -20,16 +20,33 @@ from knode.runtime.shim.mounts import MountError
 
 INERT = MS_NOSUID | MS_NODEV | MS_NOEXEC
 LINKS = {
-    'fd': '/proc/self/fd', 'stdin': '/proc/self/fd/0', 'stdout': '/proc/self/fd/1', 'stderr': '/proc/self/fd/2',
+    'fd': '/proc/self/fd',
+    'stdin': '/proc/self/fd/0',
+    'stdout': '/proc/self/fd/1',
+    'stderr': '/proc/self/fd/2',
     'ptmx': 'pts/ptmx',
-}  # fmt: skip
+}
 NOT_OF_HOST = frozenset((*LINKS, 'pts', 'shm', 'mqueue', 'console', 'termination-log'))
 """Entries of /dev that are the container's own even when it is privileged."""
-MASKED = tuple(filter(os.path.exists, (
-    '/proc/acpi', '/proc/asound', '/proc/interrupts', '/proc/kcore', '/proc/keys', '/proc/latency_stats',
-    '/proc/sched_debug', '/proc/scsi', '/proc/timer_list', '/proc/timer_stats', '/sys/firmware',
-    '/sys/devices/virtual/powercap',
-)))  # fmt: skip
+MASKED = tuple(
+    filter(
+        os.path.exists,
+        (
+            '/proc/acpi',
+            '/proc/asound',
+            '/proc/interrupts',
+            '/proc/kcore',
+            '/proc/keys',
+            '/proc/latency_stats',
+            '/proc/sched_debug',
+            '/proc/scsi',
+            '/proc/timer_list',
+            '/proc/timer_stats',
+            '/sys/firmware',
+            '/sys/devices/virtual/powercap',
+        ),
+    )
+)
 READ_ONLY = tuple(filter(os.path.exists, ('/proc/bus', '/proc/fs', '/proc/irq', '/proc/sys', '/proc/sysrq-trigger')))
 CONSOLE = '/dev/console'
 PROC_FILES = frozenset(f'/proc/{n}' for n in ('cpuinfo', 'diskstats', 'loadavg', 'meminfo', 'stat', 'swaps', 'uptime'))

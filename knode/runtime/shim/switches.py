@@ -37,8 +37,12 @@ PART_OF_SWITCH = frozenset((
 """Calls that do not end a switch: setpriv changes its user, raises its capabilities, and then changes its group."""
 _OWNER = 24 if AARCH64 else 28
 OWNER_PLACES = {
-    'stat': (1, _OWNER), 'lstat': (1, _OWNER), 'fstat': (1, _OWNER), 'newfstatat': (2, _OWNER), 'statx': (4, 20),
-}  # fmt: skip
+    'stat': (1, _OWNER),
+    'lstat': (1, _OWNER),
+    'fstat': (1, _OWNER),
+    'newfstatat': (2, _OWNER),
+    'statx': (4, 20),
+}
 """Call → the argument that points to its result, and the offset of the owner and group in that."""
 _PR_SET_SECCOMP, _PR_CAP_AMBIENT, _RAISE, _CAPABILITY_VERSION = 22, 47, 2, 0x20080522
 _PEER = struct.Struct('=iII')

@@ -33,8 +33,13 @@ if AARCH64:
     _REGISTERS, _NUMBER, _RESULT, _ARGUMENTS, _COUNTER, _CALL_BYTES = struct.Struct('34q'), 8, 0, (0, 1, 2, 3, 4), 32, 4
 else:
     _REGISTERS, _NUMBER, _RESULT, _ARGUMENTS, _COUNTER, _CALL_BYTES = (
-        struct.Struct('27q'), 10, 10, (14, 13, 12, 7, 9), 16, 2,
-    )  # fmt: skip
+        struct.Struct('27q'),
+        10,
+        10,
+        (14, 13, 12, 7, 9),
+        16,
+        2,
+    )
 
 
 class Stop(NamedTuple):

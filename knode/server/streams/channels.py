@@ -20,9 +20,14 @@ from knode.server.streams.remote import ERROR, RESIZE, STDIN, RemoteStreams
 
 CLOSE = 255
 PROTOCOLS = (
-    'v5.channel.k8s.io', 'v4.channel.k8s.io', 'v4.base64.channel.k8s.io', 'v3.channel.k8s.io', 'v2.channel.k8s.io',
-    'channel.k8s.io', 'base64.channel.k8s.io',
-)  # fmt: skip
+    'v5.channel.k8s.io',
+    'v4.channel.k8s.io',
+    'v4.base64.channel.k8s.io',
+    'v3.channel.k8s.io',
+    'v2.channel.k8s.io',
+    'channel.k8s.io',
+    'base64.channel.k8s.io',
+)
 MESSAGE_BYTES_MAX = 32 * 1024 * 1024
 """The size limit of a message, as upstream. Some clients send all of a command's input in one message."""
 HEARTBEAT_S = 30.0

@@ -76,9 +76,11 @@ async def relay(
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             _, pod = await asyncio.get_running_loop().create_connection(
-                upgrade.Duplex, sock=await dial(), ssl=foreign_client(insecure=True) if tls else None,
+                upgrade.Duplex,
+                sock=await dial(),
+                ssl=foreign_client(insecure=True) if tls else None,
                 server_hostname=address if tls else None,
-            )  # fmt: skip
+            )
     except OSError as e:
         text = str(e) if isinstance(e, ssl.SSLError) else os_text(e)
         return web.Response(status=502, text=text or 'i/o timeout')

@@ -50,8 +50,12 @@ def mount_test(args: list[str]) -> int:
     """Create the requested files, then report on the requested ones, in the words that upstream's tests look for."""
     os.umask(0)
     try:
-        for wanted, mode in (('new_file_0644', 0o644), ('new_file_0666', 0o666), ('new_file_0660', 0o660),
-                             ('new_file_0777', 0o777)):  # fmt: skip
+        for wanted, mode in (
+            ('new_file_0644', 0o644),
+            ('new_file_0666', 0o666),
+            ('new_file_0660', 0o660),
+            ('new_file_0777', 0o777),
+        ):
             for path in flags(args, wanted):
                 _make(path, mode)
         for path in flags(args, 'fs_type'):
@@ -114,8 +118,10 @@ def logs_generator(args: list[str]) -> int:
     rng = random.Random()  # noqa: S311 — invented log lines
     for n in range(total):
         verb, namespace = rng.choice(('GET', 'PUT', 'POST')), rng.choice(('ns', 'default', 'kube-system'))
-        print(f'{n:>4} {verb} /api/v1/namespaces/{namespace}/pods/{rng.randrange(36**4):x} {rng.randrange(200, 600)}',
-              flush=True)  # fmt: skip
+        print(
+            f'{n:>4} {verb} /api/v1/namespaces/{namespace}/pods/{rng.randrange(36**4):x} {rng.randrange(200, 600)}',
+            flush=True,
+        )
         time.sleep(duration / total)
     return 0
 

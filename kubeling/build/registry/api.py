@@ -39,12 +39,15 @@ class Api:
             'manifests': {'GET': self._get_manifest, 'PUT': self._put_manifest, 'DELETE': self._delete_manifest},
             'blobs': {'GET': self._get_blob, 'DELETE': self._delete_blob},
             'blobs/uploads': {
-                'POST': self._begin, 'GET': self._status, 'PATCH': self._append, 'PUT': self._finish,
+                'POST': self._begin,
+                'GET': self._status,
+                'PATCH': self._append,
+                'PUT': self._finish,
                 'DELETE': self._cancel,
             },
             'tags': {'GET': self._tags},
             'referrers': {'GET': self._referrers},
-        }  # fmt: skip
+        }
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         try:
@@ -242,9 +245,10 @@ def _page(request: web.Request, fields: Mapping[str, str], key: str, names: list
 
 def _progress(status: int, upload: Upload) -> web.Response:
     headers = {
-        'Location': f'/v2/{upload.name}/blobs/uploads/{upload.path.name}', 'Docker-Upload-UUID': upload.path.name,
+        'Location': f'/v2/{upload.name}/blobs/uploads/{upload.path.name}',
+        'Docker-Upload-UUID': upload.path.name,
         'Range': f'0-{max(upload.size - 1, 0)}',
-    }  # fmt: skip
+    }
     return web.Response(status=status, headers=headers)
 
 

@@ -63,9 +63,12 @@ def _parse(text: bytes, content_type: str) -> Document:
         'annotations': found.get('annotations'),
     }
     return Document(
-        text, manifests.digest_of(text), media_type, blobs,
+        text,
+        manifests.digest_of(text),
+        media_type,
+        blobs,
         foreign=frozenset(part['digest'] for part in listed if part.get('urls') and not is_index),
         children=parts if is_index else (),
         subject=Descriptor.of(found['subject']).digest if found.get('subject') else '',
         about={key: value for key, value in about.items() if value},
-    )  # fmt: skip
+    )

@@ -13,9 +13,14 @@ from kubeling.cluster.settings.components import ENTRIES, Component
 from kubeling.cluster.settings.layout import Layout, Role
 
 NAMES: dict[Role, str] = {
-    'store': 'kstore', 'api': 'kube-apiserver', 'manager': 'kube-controller-manager', 'node': 'knode',
-    'simulator': 'node-simulator', 'coordinator': 'coordinator', 'registry': 'registry',
-}  # fmt: skip
+    'store': 'kstore',
+    'api': 'kube-apiserver',
+    'manager': 'kube-controller-manager',
+    'node': 'knode',
+    'simulator': 'node-simulator',
+    'coordinator': 'coordinator',
+    'registry': 'registry',
+}
 """The label `component` of each role: kubeadm's, where Kubernetes has the same part."""
 LOST = 255
 """The exit code of a process whose end no supervisor has seen, as containerd has it after a reboot."""

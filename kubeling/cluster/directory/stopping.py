@@ -32,9 +32,11 @@ def stop_leftovers(layout: Layout, names: Iterable[str], env: Env) -> int:
 
 
 def stop(
-    processes: list[psutil.Process], timeout_s: float, say: Callable[[str], None],
+    processes: list[psutil.Process],
+    timeout_s: float,
+    say: Callable[[str], None],
     more_s: Callable[[], float] = lambda: 0.0,
-) -> None:  # fmt: skip
+) -> None:
     """Send SIGTERM, and SIGKILL to those that still run after a time. Raises ClusterError if that is refused.
 
     more_s:  asked when the time is over: how much longer it may take.

@@ -13,9 +13,14 @@ from kcore.meta.objects import Obj, get_path, spec_of
 
 OF_MEMBERS = (federation.EXPORTS, federation.IMPORTS)
 OF_HUBS = (
-    federation.MEMBERS, federation.BINDINGS, federation.POLICIES, federation.CLUSTER_POLICIES, federation.OVERRIDES,
-    federation.CLUSTER_OVERRIDES, federation.EXPORTS,
-)  # fmt: skip
+    federation.MEMBERS,
+    federation.BINDINGS,
+    federation.POLICIES,
+    federation.CLUSTER_POLICIES,
+    federation.OVERRIDES,
+    federation.CLUSTER_OVERRIDES,
+    federation.EXPORTS,
+)
 
 
 @cache
@@ -33,10 +38,11 @@ def definition(resource: Resource) -> Obj:
     columns = [{'name': name, 'type': 'string', 'jsonPath': path} for name, path in kind['columns'].items()]
     columns.append({'name': 'Age', 'type': 'date', 'jsonPath': '.metadata.creationTimestamp'})
     version = {
-        'served': True, 'subresources': {'status': {}},
+        'served': True,
+        'subresources': {'status': {}},
         'schema': {'openAPIV3Schema': schema | ({'required': ['spec']} if 'required' in kind['spec'] else {})},
         'additionalPrinterColumns': columns,
-    }  # fmt: skip
+    }
     names = (resource.version,) if resource.group == federation.GROUP else federation.MCS_VERSIONS
     return {
         'metadata': {'name': resource.qualified},

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kclient.api import Client
 from kclient.blocking.errors import CommandError
 from kclient.errors import AlreadyExists, NotFound
-from kcore.contracts.federation import (  # fmt: skip
+from kcore.contracts.federation import (
     ACCOUNT,
     FINALIZER,
     GRANTS,
@@ -41,9 +41,14 @@ REVOKE = f'`kubectl delete clusterrolebinding {ACCOUNT}`'
 
 
 async def join(
-    hub: Client, member: Client, name: str, *, servers: Sequence[str] = (), labels: Mapping[str, str] | None = None,
+    hub: Client,
+    member: Client,
+    name: str,
+    *,
+    servers: Sequence[str] = (),
+    labels: Mapping[str, str] | None = None,
     timeout_s: float = WAIT_S,
-) -> None:  # fmt: skip
+) -> None:
     """Return when the member is ready. servers: its URLs as the hub reaches them. Raises CommandError, ClientError."""
     if dns_label(name):
         raise CommandError(f'"{name}" cannot name a member; pass --name with at most 63 of a-z, 0-9 and "-"')
@@ -57,9 +62,12 @@ async def join(
     await _ensure(hub, NAMESPACES, {'metadata': {'name': NAMESPACE}})
     config = member.config
     spec = {
-        'id': member_id, 'apiEndpoints': [*(servers or config.servers)], 'proxyURL': config.proxy,
-        'tlsServerName': config.server_name, 'insecureSkipTLSVerification': config.insecure,
-    }  # fmt: skip
+        'id': member_id,
+        'apiEndpoints': [*(servers or config.servers)],
+        'proxyURL': config.proxy,
+        'tlsServerName': config.server_name,
+        'insecureSkipTLSVerification': config.insecure,
+    }
     metadata = {'name': name, 'labels': dict(labels or {}), 'finalizers': [FINALIZER]}
     record = await _ensure(hub, MEMBERS, {'metadata': metadata, 'spec': spec}, update=True)
     secret = {

@@ -102,12 +102,15 @@ def shape(
     if saved.get('registry_port') and saved.get('registry') is None:
         saved['registry'] = True
     wanted = replace(
-        base, stores=stores or base.stores, port_base=port_base or base.port_base, name=name or base.name,
+        base,
+        stores=stores or base.stores,
+        port_base=port_base or base.port_base,
+        name=name or base.name,
         simulated_nodes=base.simulated_nodes if simulated_nodes is None else simulated_nodes,
         image_sources=base.image_sources if image_sources is None else parse_sources(image_sources),
         without=base.without if without is None else _optional_parts(without),
         **{field: value for field, value in saved.items() if value is not None},
-    )  # fmt: skip
+    )
     if storage is not None:
         if stores is not None:
             raise ClusterError('--stores counts members of the built-in store; leave it out with --storage.')

@@ -62,9 +62,16 @@ def supervise(shape: Callable[[], Layout], wish: Wish, machine: int, env: Env) -
 
 
 def _supervise(
-    layout: Layout, name: str, components: Sequence[Component], env: Env, report: Report, *,
-    claimed: Callable[[], object], ties: Mapping[int, Callable[[], str]] | None = None, machine: int | None = None,
-) -> None:  # fmt: skip
+    layout: Layout,
+    name: str,
+    components: Sequence[Component],
+    env: Env,
+    report: Report,
+    *,
+    claimed: Callable[[], object],
+    ties: Mapping[int, Callable[[], str]] | None = None,
+    machine: int | None = None,
+) -> None:
     """Run the supervisor. claimed: called when other processes can see that the cluster runs."""
     with claims.held(layout, env) as claim, clusters.post(layout, name, env):
         claimed()

@@ -63,11 +63,15 @@ def begin_epoch(layout: MachineLayout, env: Env, before: Roster | None = None) -
     keys.install(layout.pki, env)
     Roster(
         epoch=max(int(env.clock.wall().timestamp()), before.epoch + 1 if before else 0),
-        name=layout.context.removeprefix('kubeling-'), port_base=layout.port_base,
-        authority=keys.files['ca.crt'], keys=keys.generation,
-        machine_programs=layout.machine_programs, **{name: getattr(layout, name) for name in network.FIXED},
-        servers={layout.machine: entry(layout)}, removed=before.removed if before else [],
-    ).save(layout, env)  # fmt: skip
+        name=layout.context.removeprefix('kubeling-'),
+        port_base=layout.port_base,
+        authority=keys.files['ca.crt'],
+        keys=keys.generation,
+        machine_programs=layout.machine_programs,
+        **{name: getattr(layout, name) for name in network.FIXED},
+        servers={layout.machine: entry(layout)},
+        removed=before.removed if before else [],
+    ).save(layout, env)
     env.disk.remove(layout.data / retirement.FILE)
     split.save(layout, env, ())
 

@@ -19,8 +19,10 @@ TRANSFER_KEY = 'transfer.key'
 AUTHORITIES = ('ca', 'front-proxy-ca', 'store-ca')
 FILES = (
     *(name + suffix for name in AUTHORITIES for suffix in ('-bridge.crt', '.crt', '.key')),
-    f'{TOKEN_KEY}.key', SECRET_KEYS, TRANSFER_KEY,
-)  # fmt: skip
+    f'{TOKEN_KEY}.key',
+    SECRET_KEYS,
+    TRANSFER_KEY,
+)
 NAMESPACE = 'kube-system'
 
 

@@ -140,9 +140,11 @@ async def _pods(client: Client, node: str) -> list[Obj]:
 
 async def _evict(client: Client, pod: Obj) -> None:
     eviction = {
-        'apiVersion': 'policy/v1', 'kind': 'Eviction', 'deleteOptions': {'preconditions': {'uid': uid_of(pod)}},
+        'apiVersion': 'policy/v1',
+        'kind': 'Eviction',
+        'deleteOptions': {'preconditions': {'uid': uid_of(pod)}},
         'metadata': {'name': name_of(pod), 'namespace': namespace_of(pod)},
-    }  # fmt: skip
+    }
     with contextlib.suppress(NotFound, Conflict, TooManyRequests):  # gone, replaced, or to be tried again
         await client.create(PODS, eviction, subresource='eviction')
 

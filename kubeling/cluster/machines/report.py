@@ -144,10 +144,13 @@ async def show(layout: MachineLayout, env: Env, *, json: bool = False) -> bool:
     if json:
         age = round((now - parse_time(journal.succeeded)).total_seconds()) if journal.succeeded else None
         whole = {
-            'serving': bool(found.apis), 'mayFail': found.spare, 'summary': found.tolerance(), 'warnings': warnings,
+            'serving': bool(found.apis),
+            'mayFail': found.spare,
+            'summary': found.tolerance(),
+            'warnings': warnings,
             'backup': {'ageSeconds': age, 'file': journal.file or None, 'error': journal.error or None},
             'machines': report.machines(),
-        }  # fmt: skip
+        }
         print(orjson.dumps(whole, option=orjson.OPT_INDENT_2).decode())
     else:
         notes = filter(None, (journal.summary(now), *(f'! {warning}' for warning in warnings)))

@@ -71,10 +71,18 @@ class Options:
             )
         stores = int(server and not (self.storage or known.get('storage')))
         own = {
-            'machine': name, 'uid': f'{env.rng.getrandbits(64):016x}', 'ip': self.address or _own_address(peer, env),
-            'stores': stores, 'apis': int(server), 'managers': int(server), 'nodes': 1, 'agent_ports': 0,
-            'members': (new_id(env),) * stores, 'shared_api_port': False, 'registry': False,
-        }  # fmt: skip
+            'machine': name,
+            'uid': f'{env.rng.getrandbits(64):016x}',
+            'ip': self.address or _own_address(peer, env),
+            'stores': stores,
+            'apis': int(server),
+            'managers': int(server),
+            'nodes': 1,
+            'agent_ports': 0,
+            'members': (new_id(env),) * stores,
+            'shared_api_port': False,
+            'registry': False,
+        }
         layout = self.applied(MachineLayout(**known | own))
         self.check_backups(layout, env)
         check_addresses(layout)

@@ -125,10 +125,16 @@ class Authority:
     ) -> x509.Certificate:
         """Create an authority's certificate, signed by itself or by the previous authority."""
         usage = x509.KeyUsage(
-            digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False,
-            key_encipherment=False, data_encipherment=False, key_agreement=False, encipher_only=False,
+            digital_signature=True,
+            key_cert_sign=True,
+            crl_sign=True,
+            content_commitment=False,
+            key_encipherment=False,
+            data_encipherment=False,
+            key_agreement=False,
+            encipher_only=False,
             decipher_only=False,
-        )  # fmt: skip
+        )
         builder = (
             self._builder(name, name, key, timedelta(days=365 * AUTHORITY_YEARS))
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
@@ -201,13 +207,17 @@ class Authority:
         """Another authority's serving certificate as one of ours, with its key and names. Raises ValueError."""
         builder = (
             x509.CertificateBuilder(
-                self._certificate.subject, serving.subject, serving.public_key(), x509.random_serial_number(),
-                serving.not_valid_before_utc.replace(tzinfo=None), serving.not_valid_after_utc.replace(tzinfo=None),
+                self._certificate.subject,
+                serving.subject,
+                serving.public_key(),
+                x509.random_serial_number(),
+                serving.not_valid_before_utc.replace(tzinfo=None),
+                serving.not_valid_after_utc.replace(tzinfo=None),
             )
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(x509.ExtendedKeyUsage([SERVER]), critical=False)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False)
-        )  # fmt: skip
+        )
         for names in (e for e in serving.extensions if isinstance(e.value, x509.SubjectAlternativeName)):
             builder = builder.add_extension(names.value, critical=names.critical)
         return _pem(builder.sign(self._key, hashes.SHA256()))

@@ -49,8 +49,10 @@ ENTRIES: dict[Role, Entry] = {
     ),
 }
 START_STAGES: tuple[tuple[Role, ...], ...] = (
-    ('store', 'api', 'coordinator'), ('node',), ('manager', 'simulator', 'registry'),
-)  # fmt: skip
+    ('store', 'api', 'coordinator'),
+    ('node',),
+    ('manager', 'simulator', 'registry'),
+)
 """The roles of a stage are imported together, and their forks inherit no later stage."""
 STOP_ORDER: tuple[Role, ...] = ('registry', 'manager', 'simulator', 'node', 'coordinator', 'api', 'store')
 """The order in which roles stop: clients before the servers that they act on."""

@@ -36,9 +36,16 @@ COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'recover', 'trust',
 PASSED_ON = frozenset({'volume-dir'})
 """Settings whose variable `kctl` turns into a flag."""
 USER_KEYS = (
-    'pod-network', 'cluster-cidr', 'service-cidr', 'image-sources', 'registry-mirror', 'insecure-registry',
-    'kubernetes-version', 'feature-gates', 'runtime-config',
-)  # fmt: skip
+    'pod-network',
+    'cluster-cidr',
+    'service-cidr',
+    'image-sources',
+    'registry-mirror',
+    'insecure-registry',
+    'kubernetes-version',
+    'feature-gates',
+    'runtime-config',
+)
 _TEXT_SETTINGS = (str, Path, Path | None, tuple[str, ...], tuple[Path, ...], dict[str, str])
 
 

@@ -21,19 +21,27 @@ def image_options(command: Command) -> Command:
     """Adds `image_sources`, `registry_mirrors` and `insecure_registries`. Each is None if it is not given."""
     options = (
         click.option(
-            '--insecure-registry', 'insecure_registries', metavar='HOST[:PORT]|CIDR', multiple=True,
-            callback=_hosts_or_networks, help='A registry with any certificate or no TLS; may be repeated.',
+            '--insecure-registry',
+            'insecure_registries',
+            metavar='HOST[:PORT]|CIDR',
+            multiple=True,
+            callback=_hosts_or_networks,
+            help='A registry with any certificate or no TLS; may be repeated.',
         ),
         click.option(
-            '--registry-mirror', 'registry_mirrors', metavar='[REGISTRY=]URL', multiple=True,
+            '--registry-mirror',
+            'registry_mirrors',
+            metavar='[REGISTRY=]URL',
+            multiple=True,
             callback=_matching(rf'(?:{_HOST}=)?https?://{_HOST}(?:/[\w./-]*)?'),
             help='A mirror to try before REGISTRY (docker.io); may be repeated.',
         ),
         click.option(
-            '--image-sources', envvar='KUBELING_IMAGE_SOURCES',
+            '--image-sources',
+            envvar='KUBELING_IMAGE_SOURCES',
             help='Where images come from, in order: registry, catalogue (stand-ins). Default: registry,catalogue.',
         ),
-    )  # fmt: skip
+    )
     for option in options:
         command = option(command)
     return command
@@ -42,13 +50,16 @@ def image_options(command: Command) -> Command:
 def registry_options(command: Command) -> Command:
     """Adds `registry` and `registry_port`. Each is None if it is not given."""
     served = click.option(
-        '--registry/--no-registry', default=None,
+        '--registry/--no-registry',
+        default=None,
         help='Serve a registry on localhost for your own images. A new cluster does not.',
-    )  # fmt: skip
+    )
     port = click.option(
-        '--registry-port', type=click.IntRange(1024, PORT_MAX), metavar='PORT',
+        '--registry-port',
+        type=click.IntRange(1024, PORT_MAX),
+        metavar='PORT',
         help='Port of that registry (PORT_BASE+15); implies --registry.',
-    )  # fmt: skip
+    )
     return served(port(command))
 
 

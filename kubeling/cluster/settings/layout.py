@@ -61,9 +61,12 @@ SHELL_VARIABLE = 'KUBELING_SHELL'
 ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'load balancers': 192}
 """Owner → second octet of the first of its ADDRESS_BLOCKS."""
 PORTS = {
-    'api': range(3, 12), 'registry': range(15, 16), 'store': range(21, 30), 'store http': range(41, 50),
+    'api': range(3, 12),
+    'registry': range(15, 16),
+    'store': range(21, 30),
+    'store http': range(41, 50),
     'manager': range(61, 80),
-}  # fmt: skip
+}
 """Owner → ports of LOCALHOST above the cluster's port base."""
 
 NEW_SOURCES = ('registry', 'catalogue')

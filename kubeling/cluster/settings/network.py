@@ -31,27 +31,40 @@ def network_options(command: Command) -> Command:
     """Adds the fields in FIXED, `published` and `mounts`. Each is None if it is not given."""
     options = (
         click.option(
-            '--mount', 'mounts', metavar='PATH:NODE_PATH[:ro]', multiple=True, callback=_each(_mount),
+            '--mount',
+            'mounts',
+            metavar='PATH:NODE_PATH[:ro]',
+            multiple=True,
+            callback=_each(_mount),
             help="With --pod-network private: put a path of this machine into the nodes' files; may be repeated.",
         ),
         click.option(
-            '--publish', 'published', metavar='[IP:]PORT:PORT[/udp]', multiple=True, callback=_each(_published),
+            '--publish',
+            'published',
+            metavar='[IP:]PORT:PORT[/udp]',
+            multiple=True,
+            callback=_each(_published),
             help='Map a port of localhost to the ingress, a load balancer, a node port or a host port; repeatable.',
         ),
         click.option(
-            '--service-cidr', 'service_range', metavar='CIDR',
+            '--service-cidr',
+            'service_range',
+            metavar='CIDR',
             help=f'With --pod-network private: the addresses of Services ({SERVICE_CIDR}).',
         ),
         click.option(
-            '--cluster-cidr', 'pod_range', metavar='CIDR',
+            '--cluster-cidr',
+            'pod_range',
+            metavar='CIDR',
             help=f'With --pod-network private: the addresses of pods and nodes ({CLUSTER_CIDR}).',
         ),
         click.option(
-            '--pod-network', type=click.Choice([LOOPBACK, PRIVATE]),
+            '--pod-network',
+            type=click.Choice([LOOPBACK, PRIVATE]),
             help='For a new cluster. loopback (default): this machine reaches every pod. '
             'private: each node has a network and files of its own, as public charts expect.',
         ),
-    )  # fmt: skip
+    )
     for option in options:
         command = option(command)
     return command

@@ -67,8 +67,11 @@ class Scheduler:
         with self._layout.log('backup').open('ab') as log:
             return subprocess.Popen(  # noqa: S603 — this installation
                 [sys.executable, '-P', '-m', 'kubeling.cluster.archives.backup', *arguments],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
-            )  # fmt: skip
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
 
     def _conclude(self) -> None:
         """Check how the backup went.

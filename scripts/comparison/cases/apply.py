@@ -69,10 +69,16 @@ def managers_share_a_custom_resource(api: Session) -> None:
             return _some(rng, a=rng.choice('12'), b='1')
 
         spec = _some(
-            rng, pair=pair(), whole=pair(), pairs={n: pair() for n in _names(rng)}, list=[pair()], set=_names(rng),
-            items=[{'name': n, **_some(rng, pair=pair())} for n in _names(rng)], maybe=rng.choice([None, 'a']),
+            rng,
+            pair=pair(),
+            whole=pair(),
+            pairs={n: pair() for n in _names(rng)},
+            list=[pair()],
+            set=_names(rng),
+            items=[{'name': n, **_some(rng, pair=pair())} for n in _names(rng)],
+            maybe=rng.choice([None, 'a']),
             free={n: rng.choice([1, [1], pair()]) for n in _names(rng)},
-        )  # fmt: skip
+        )
         return thing(rng.choice(['v1', 'v1', 'v2']), spec=spec)
 
     api.define(things())

@@ -7,11 +7,20 @@ from scripts.comparison.session import Session
 
 _SHORT = {**STR, 'maxLength': 9}
 _SELF = fields(
-    s=_SHORT, long=STR, i=INT, l=array(INT, maxItems=9), o=fields(s=_SHORT), p=fields(s=_SHORT), a__b=INT,
+    s=_SHORT,
+    long=STR,
+    i=INT,
+    l=array(INT, maxItems=9),
+    o=fields(s=_SHORT),
+    p=fields(s=_SHORT),
+    a__b=INT,
     namespace=INT,
-    m={'type': 'object', 'additionalProperties': _SHORT, 'maxProperties': 9}, t={**STR, 'format': 'date-time'},
-    x={'x-kubernetes-int-or-string': True}, free={'type': 'object', PRESERVE: True}, untyped={PRESERVE: True},
-)  # fmt: skip
+    m={'type': 'object', 'additionalProperties': _SHORT, 'maxProperties': 9},
+    t={**STR, 'format': 'date-time'},
+    x={'x-kubernetes-int-or-string': True},
+    free={'type': 'object', PRESERVE: True},
+    untyped={PRESERVE: True},
+)
 _VALUE = {'s': 'a,b', 'i': 2, 'l': [2, 1], 'o': {}, 'm': {'k': 'v'}, 't': '2020-02-03T04:05:06Z', 'x': '5%'}
 _ACCEPTED_OR_NOT = r"""
 self.l.sort() == [1, 2] ; self.l.distinct() == [] ; self.l.slice(0, 1) == [] ; self.l.reverse() == []

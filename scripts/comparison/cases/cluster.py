@@ -37,7 +37,7 @@ def annotations_with_a_meaning(api: Session) -> None:
         ('networking.k8s.io/v1 Ingress', 'kubernetes.io/ingress.class', ('a',)),
         ('storage.k8s.io/v1 StorageClass', 'storageclass.kubernetes.io/is-default-class', ('true',)),
         ('storage.k8s.io/v1 StorageClass', 'storageclass.beta.kubernetes.io/is-default-class', ('true',)),
-    ):  # fmt: skip
+    ):
         for value in values:
             api.create(_noted(name, key, value), dryRun='All', headers=TABLE)
 

@@ -164,9 +164,14 @@ def a_schema_becomes_stricter(api: Session) -> None:
     api.patch(crd, {'spec': definition('Ratchet', fields(spec=strict))['spec']})
     api.until(lambda: not api.create(instance('Ratchet', 'b', spec=spec), dryRun='All').ok)
     for change in (
-        {'other': 1}, {'a': 'longer'}, {'r': -1}, {'atomic': ['long', 'b']}, {'set': [2, 2]},
-        {'keyed': [{'k': 'b'}, {'k': 'a', 'v': 9}]}, {'keyed': [{'k': 'a', 'v': 8}]},
-    ):  # fmt: skip
+        {'other': 1},
+        {'a': 'longer'},
+        {'r': -1},
+        {'atomic': ['long', 'b']},
+        {'set': [2, 2]},
+        {'keyed': [{'k': 'b'}, {'k': 'a', 'v': 9}]},
+        {'keyed': [{'k': 'a', 'v': 8}]},
+    ):
         api.note = str(change)
         api.patch(stored, {'spec': change}, dryRun='All')
 

@@ -124,9 +124,18 @@ def protobuf_bodies(api: Session) -> None:
 
     named = message((1, message((1, b'a'))))
     for body in (
-        b'', b'k8s\0', b'{}', b'k8s\0\xff', envelope(named), envelope(named, b'', b''), envelope(named, b'Secret'),
-        envelope(named, b'Nope'), envelope(named[:-1]), envelope(named + message((99, b'x'))), envelope(b'\x08\x01'),
+        b'',
+        b'k8s\0',
+        b'{}',
+        b'k8s\0\xff',
+        envelope(named),
+        envelope(named, b'', b''),
+        envelope(named, b'Secret'),
+        envelope(named, b'Nope'),
+        envelope(named[:-1]),
+        envelope(named + message((99, b'x'))),
+        envelope(b'\x08\x01'),
         envelope(named + message((1, message((11, message((1, b'k'), (2, b'v'))))))),
         envelope(named + message((2, message((1, b'k'), (2, b'\xff'))))),
-    ):  # fmt: skip
+    ):
         _post(api, _object('ConfigMap'), body, _PROTOBUF)

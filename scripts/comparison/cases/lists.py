@@ -36,11 +36,26 @@ def selectors_are_parsed(api: Session) -> None:
 def each_kind_has_its_selectable_fields(api: Session) -> None:
     api.define(things())
     fields = (
-        'metadata.namespace', 'spec.nodeName', 'spec.host', 'spec.hostNetwork', 'status.podIP', 'status.podIPs',
-        'status.phase', 'type', 'spec.type', 'spec.clusterIP', 'spec.unschedulable', 'status.replicas',
-        'status.successful', 'involvedObject.name', 'regarding.name', 'source', 'reportingComponent', 'spec.signerName',
+        'metadata.namespace',
+        'spec.nodeName',
+        'spec.host',
+        'spec.hostNetwork',
+        'status.podIP',
+        'status.podIPs',
+        'status.phase',
+        'type',
+        'spec.type',
+        'spec.clusterIP',
+        'spec.unschedulable',
+        'status.replicas',
+        'status.successful',
+        'involvedObject.name',
+        'regarding.name',
+        'source',
+        'reportingComponent',
+        'spec.signerName',
         'name',
-    )  # fmt: skip
+    )
     core = ('Service', 'Secret', 'Event', 'Node', 'Namespace', 'ReplicationController')
     others = (
         ('batch/v1', 'Job'),
@@ -65,12 +80,22 @@ def options_are_checked(api: Session) -> None:
     _three(api)
     match = 'resourceVersionMatch'
     queries: tuple[dict[str, Any], ...] = (
-        {'limit': 'x'}, {'limit': -1}, {'limit': 2, 'resourceVersion': '0'}, {'resourceVersion': 'x'},
-        {'resourceVersion': '-1'}, {match: 'Exact'}, {match: 'x', 'resourceVersion': '1'},
-        {match: 'Exact', 'resourceVersion': '0'}, {match: 'NotOlderThan', 'resourceVersion': '0'}, {'continue': 'x'},
-        {'continue': 'e30'}, {'timeoutSeconds': 'x'}, {'sendInitialEvents': True}, {'allowWatchBookmarks': True},
+        {'limit': 'x'},
+        {'limit': -1},
+        {'limit': 2, 'resourceVersion': '0'},
+        {'resourceVersion': 'x'},
+        {'resourceVersion': '-1'},
+        {match: 'Exact'},
+        {match: 'x', 'resourceVersion': '1'},
+        {match: 'Exact', 'resourceVersion': '0'},
+        {match: 'NotOlderThan', 'resourceVersion': '0'},
+        {'continue': 'x'},
+        {'continue': 'e30'},
+        {'timeoutSeconds': 'x'},
+        {'sendInitialEvents': True},
+        {'allowWatchBookmarks': True},
         {'timeout': 'x'},
-    )  # fmt: skip
+    )
     for query in queries:
         api.note = str(query)
         api.list(config_map(), headers=_METADATA, **query)

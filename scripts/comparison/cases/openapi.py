@@ -57,16 +57,28 @@ def documents(api: Session) -> None:
     subresources = {'status': {}, 'scale': {'specReplicasPath': '.spec.count', 'statusReplicasPath': '.status.count'}}
     schemas = {'v1': {'properties': {'spec': _SPEC}}, 'v2': _FREE}
     versions = [
-        {'name': name, 'served': True, 'storage': name == 'v1', 'subresources': subresources,
-         'schema': {'openAPIV3Schema': {'type': 'object', **schema}}}
+        {
+            'name': name,
+            'served': True,
+            'storage': name == 'v1',
+            'subresources': subresources,
+            'schema': {'openAPIV3Schema': {'type': 'object', **schema}},
+        }
         for name, schema in schemas.items()
-    ]  # fmt: skip
-    api.define({
-        'apiVersion': 'apiextensions.k8s.io/v1', 'kind': 'CustomResourceDefinition',
-        'metadata': {'name': f'things.{_GROUP}'},
-        'spec': {'group': _GROUP, 'scope': 'Namespaced', 'names': {'plural': 'things', 'kind': 'Thing'},
-                 'versions': versions},
-    })  # fmt: skip
+    ]
+    api.define(
+        {
+            'apiVersion': 'apiextensions.k8s.io/v1',
+            'kind': 'CustomResourceDefinition',
+            'metadata': {'name': f'things.{_GROUP}'},
+            'spec': {
+                'group': _GROUP,
+                'scope': 'Namespaced',
+                'names': {'plural': 'things', 'kind': 'Thing'},
+                'versions': versions,
+            },
+        }
+    )
     api.until(lambda: f'apis/{_GROUP}/v2' in _read(api, '/openapi/v3')['paths'])
     api.until(lambda: f'/apis/{_GROUP}/v2/things' in _read(api, '/openapi/v2')['paths'])
     index = _read(api, '/openapi/v3')['paths']

@@ -36,13 +36,31 @@ def _judged(policy: str) -> Obj:
 def every_expression_in_every_place(api: Session) -> None:
     variables = [{'name': 'flag', 'expression': 'true'}, {'name': 'maybe', 'expression': 'optional.of(true)'}]
     for source in (
-        'true', "'a'", 'null', 'object.data', 'params == null', 'variables.flag', 'variables.maybe', 'variables.later',
-        "authorizer.path('/').check('get').allowed()", 'authorizer.requestResource.check("get").reason()',
-        "request.uid == ''", 'request.dryRun', 'request.name != null', 'namespaceObject.metadata.name',
-        'namespaceObject.metadata.uid', "isSemver('1.2.3')", "[1, 'a'] == []", "int('a') == 1", "duration('1s')", ' ',
+        'true',
+        "'a'",
+        'null',
+        'object.data',
+        'params == null',
+        'variables.flag',
+        'variables.maybe',
+        'variables.later',
+        "authorizer.path('/').check('get').allowed()",
+        'authorizer.requestResource.check("get").reason()',
+        "request.uid == ''",
+        'request.dryRun',
+        'request.name != null',
+        'namespaceObject.metadata.name',
+        'namespaceObject.metadata.uid',
+        "isSemver('1.2.3')",
+        "[1, 'a'] == []",
+        "int('a') == 1",
+        "duration('1s')",
+        ' ',
         '(',
-        "true ? 'a' : null", "jsonpatch.escapeKey('a')", 'object.data.sort() == []',
-    ):  # fmt: skip
+        "true ? 'a' : null",
+        "jsonpatch.escapeKey('a')",
+        'object.data.sort() == []',
+    ):
         named = [{'name': 'x', 'expression': source}]
         places: dict[str, Obj] = {
             'validation': {'validations': [{'expression': source}]},
@@ -56,9 +74,12 @@ def every_expression_in_every_place(api: Session) -> None:
             api.create(_policy('p', **spec), dryRun='All')
             api.create(_policy('p', **{'paramKind': _PARAMS, 'variables': variables, **spec}), dryRun='All')
         hook = {
-            'name': 'a.b.example', 'clientConfig': {'url': 'https://127.0.0.1:1'}, 'sideEffects': 'None',
-            'admissionReviewVersions': ['v1'], 'matchConditions': named,
-        }  # fmt: skip
+            'name': 'a.b.example',
+            'clientConfig': {'url': 'https://127.0.0.1:1'},
+            'sideEffects': 'None',
+            'admissionReviewVersions': ['v1'],
+            'matchConditions': named,
+        }
         hooks = {'apiVersion': _VERSION, 'kind': 'ValidatingWebhookConfiguration', 'metadata': {'name': 'w'}}
         api.create(hooks | {'webhooks': [hook]}, dryRun='All')
 

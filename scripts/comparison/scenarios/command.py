@@ -67,20 +67,40 @@ def _start_real(side: Side) -> None:
     common += tuple(f'--feature-gates={setting}' for setting in side.gates.settings)
     side.start('scheduler', side.program('kube-scheduler'), *common)
     side.start(
-        'manager', side.program('kube-controller-manager'), *common, '--root-ca-file', authority,
-        '--service-account-private-key-file', side.token_key,
-        '--cluster-signing-cert-file', authority, '--cluster-signing-key-file', authority.with_suffix('.key'),
-        f'--node-monitor-period={NODE_PERIOD_S}s', f'--node-monitor-grace-period={NODE_GRACE_S}s',
-    )  # fmt: skip
+        'manager',
+        side.program('kube-controller-manager'),
+        *common,
+        '--root-ca-file',
+        authority,
+        '--service-account-private-key-file',
+        side.token_key,
+        '--cluster-signing-cert-file',
+        authority,
+        '--cluster-signing-key-file',
+        authority.with_suffix('.key'),
+        f'--node-monitor-period={NODE_PERIOD_S}s',
+        f'--node-monitor-grace-period={NODE_GRACE_S}s',
+    )
 
 
 def _start_ours(side: Side) -> None:
     authority = side.authority.file
     side.start(
-        'manager', sys.executable, '-m', 'kcontrol', '--kubeconfig', side.kubeconfig, '--identity', 'twin',
-        '--cluster-signing-cert-file', authority, '--cluster-signing-key-file', authority.with_suffix('.key'),
-        f'--node-monitor-period-s={NODE_PERIOD_S}', f'--node-monitor-grace-period-s={NODE_GRACE_S}',
-    )  # fmt: skip
+        'manager',
+        sys.executable,
+        '-m',
+        'kcontrol',
+        '--kubeconfig',
+        side.kubeconfig,
+        '--identity',
+        'twin',
+        '--cluster-signing-cert-file',
+        authority,
+        '--cluster-signing-key-file',
+        authority.with_suffix('.key'),
+        f'--node-monitor-period-s={NODE_PERIOD_S}',
+        f'--node-monitor-grace-period-s={NODE_GRACE_S}',
+    )
 
 
 async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario], finished: list[Outcome]) -> list[Outcome]:

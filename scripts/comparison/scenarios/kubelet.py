@@ -100,8 +100,10 @@ class Kubelet:
             'phase': {None: 'Running', 0: 'Succeeded'}.get(exit_code, 'Failed'),
             'conditions': [{'type': 'Ready', 'status': str(ready), 'lastTransitionTime': now}],
             'containerStatuses': [{**container, 'state': state}],
-            'podIP': address, 'podIPs': [{'ip': address}], 'startTime': now,
-        }  # fmt: skip
+            'podIP': address,
+            'podIPs': [{'ip': address}],
+            'startTime': now,
+        }
         meta = {'resourceVersion': pod['metadata']['resourceVersion']} if pinned else {}
         change = {'metadata': meta, 'status': status}
         await self._client.patch(PODS, name_of(pod), change, namespace_of(pod), kind='strategic', subresource='status')

@@ -39,9 +39,13 @@ async def serving(client: Client, certificate: Path, key: Path) -> AsyncIterator
         )
         for group, version in VERSIONS.items():
             spec = {
-                'group': group, 'version': version, 'service': {**named, 'port': runner.addresses[0][1]},
-                'insecureSkipTLSVerify': True, 'groupPriorityMinimum': 100, 'versionPriority': 100,
-            }  # fmt: skip
+                'group': group,
+                'version': version,
+                'service': {**named, 'port': runner.addresses[0][1]},
+                'insecureSkipTLSVerify': True,
+                'groupPriorityMinimum': 100,
+                'versionPriority': 100,
+            }
             await client.create(APISERVICES, {'metadata': {'name': f'{version}.{group}'}, 'spec': spec})
         yield
     finally:

@@ -25,14 +25,37 @@ POLL_S = 0.1
 KINDS = {
     resource.kind: resource
     for resource in (
-        gvk.NAMESPACES, gvk.NODES, gvk.PODS, gvk.EVENTS, gvk.CONFIGMAPS, gvk.SECRETS, gvk.SERVICES, gvk.SERVICEACCOUNTS,
-        gvk.ENDPOINTS, gvk.ENDPOINTSLICES, gvk.PERSISTENTVOLUMES, gvk.PERSISTENTVOLUMECLAIMS, gvk.DEPLOYMENTS,
-        gvk.REPLICASETS, kinds.CONTROLLERREVISIONS, kinds.DAEMONSETS, kinds.STATEFULSETS, kinds.REPLICATIONCONTROLLERS,
-        kinds.JOBS, kinds.CRONJOBS, kinds.PODDISRUPTIONBUDGETS, kinds.RESOURCEQUOTAS, kinds.STORAGECLASSES,
-        gvk.VOLUMEATTACHMENTS, gvk.CSIDRIVERS, kinds.HORIZONTALPODAUTOSCALERS, kinds.CERTIFICATESIGNINGREQUESTS,
-        kinds.CLUSTERROLES, Resource('scheduling.k8s.io', 'v1', 'priorityclasses', 'PriorityClass', namespaced=False),
+        gvk.NAMESPACES,
+        gvk.NODES,
+        gvk.PODS,
+        gvk.EVENTS,
+        gvk.CONFIGMAPS,
+        gvk.SECRETS,
+        gvk.SERVICES,
+        gvk.SERVICEACCOUNTS,
+        gvk.ENDPOINTS,
+        gvk.ENDPOINTSLICES,
+        gvk.PERSISTENTVOLUMES,
+        gvk.PERSISTENTVOLUMECLAIMS,
+        gvk.DEPLOYMENTS,
+        gvk.REPLICASETS,
+        kinds.CONTROLLERREVISIONS,
+        kinds.DAEMONSETS,
+        kinds.STATEFULSETS,
+        kinds.REPLICATIONCONTROLLERS,
+        kinds.JOBS,
+        kinds.CRONJOBS,
+        kinds.PODDISRUPTIONBUDGETS,
+        kinds.RESOURCEQUOTAS,
+        kinds.STORAGECLASSES,
+        gvk.VOLUMEATTACHMENTS,
+        gvk.CSIDRIVERS,
+        kinds.HORIZONTALPODAUTOSCALERS,
+        kinds.CERTIFICATESIGNINGREQUESTS,
+        kinds.CLUSTERROLES,
+        Resource('scheduling.k8s.io', 'v1', 'priorityclasses', 'PriorityClass', namespaced=False),
     )
-}  # fmt: skip
+}
 DEVICE_KINDS = {
     resource.kind: resource
     for resource in (

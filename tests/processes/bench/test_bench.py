@@ -18,8 +18,12 @@ from tests.support.paths import ROOT
 def bench(*argv: str) -> list[dict[str, object]]:
     done = subprocess.run(
         [sys.executable, '-m', 'bench', *argv, '--smoke', '--seconds', '0.1'],
-        cwd=ROOT, capture_output=True, text=True, check=False, timeout=120,
-    )  # fmt: skip
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=120,
+    )
     assert done.returncode == 0, done.stderr
     return [json.loads(line) for line in done.stdout.splitlines()]
 

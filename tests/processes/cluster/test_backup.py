@@ -36,18 +36,22 @@ def statefulset():
     labels = {'app': 'db'}
     fields = {'NAME': 'metadata.name', 'UID': 'metadata.uid'}
     container = {
-        'name': 'c', 'image': IMAGE, 'command': ['sh', '-c', SCRIPT, '$(UID)', '$(NAME)'],
+        'name': 'c',
+        'image': IMAGE,
+        'command': ['sh', '-c', SCRIPT, '$(UID)', '$(NAME)'],
         'env': [{'name': name, 'valueFrom': {'fieldRef': {'fieldPath': path}}} for name, path in fields.items()],
         'volumeMounts': [{'name': 'data', 'mountPath': '/data'}],
-    }  # fmt: skip
+    }
     apart = {'maxSkew': 1, 'topologyKey': 'kubernetes.io/hostname', 'whenUnsatisfiable': 'DoNotSchedule'}
     pod = {'containers': [container], 'securityContext': {'runAsUser': 1000}}
     pod['topologySpreadConstraints'] = [apart | {'labelSelector': {'matchLabels': labels}, 'nodeTaintsPolicy': 'Honor'}]
     claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '10Mi'}}}
     spec = {
-        'replicas': 2, 'selector': {'matchLabels': labels}, 'template': {'metadata': {'labels': labels}, 'spec': pod},
+        'replicas': 2,
+        'selector': {'matchLabels': labels},
+        'template': {'metadata': {'labels': labels}, 'spec': pod},
         'volumeClaimTemplates': [{'metadata': {'name': 'data'}, 'spec': claim}],
-    }  # fmt: skip
+    }
     return json.dumps({'apiVersion': 'apps/v1', 'kind': 'StatefulSet', 'metadata': {'name': 'db'}, 'spec': spec})
 
 
@@ -76,9 +80,11 @@ def image(tmp_path):
 def schedule(tmp_path):
     (tmp_path / 'passphrase').write_text('secret\n')
     return (
-        '--backup-schedule=@every 5s', f'--backup-dir={tmp_path}/backups', '--backup-keep=2',
+        '--backup-schedule=@every 5s',
+        f'--backup-dir={tmp_path}/backups',
+        '--backup-keep=2',
         f'--backup-passphrase-file={tmp_path}/passphrase',
-    )  # fmt: skip
+    )
 
 
 def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_with_fewer_nodes(

@@ -54,11 +54,12 @@ def test_a_created_user_has_the_identity_of_the_certificate_and_the_rights_of_th
 
     assert 'User "alice" cannot list resource "pods"' in alice('get', 'pods').stderr
     binding = {
-        'apiVersion': 'rbac.authorization.k8s.io/v1', 'kind': 'RoleBinding',
+        'apiVersion': 'rbac.authorization.k8s.io/v1',
+        'kind': 'RoleBinding',
         'metadata': {'name': 'dev-view', 'namespace': 'default'},
         'roleRef': {'apiGroup': 'rbac.authorization.k8s.io', 'kind': 'ClusterRole', 'name': 'view'},
         'subjects': [{'apiGroup': 'rbac.authorization.k8s.io', 'kind': 'Group', 'name': 'dev'}],
-    }  # fmt: skip
+    }
     cluster.kctl('create', '-f', '-', stdin=yaml.safe_dump(binding))
     assert alice('get', 'pods').returncode == 0
     assert alice('get', 'secrets').returncode == 1
@@ -89,12 +90,16 @@ def test_a_machine_joins_with_a_token_and_runs_pods_with_credentials_of_its_own(
     cluster.kctl('wait', 'node/worker', '--for=create', '--timeout=60s')
     cluster.kctl('wait', 'node/worker', '--for=condition=Ready', '--timeout=60s')
     pod = {
-        'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'on-worker', 'namespace': 'default'},
+        'apiVersion': 'v1',
+        'kind': 'Pod',
+        'metadata': {'name': 'on-worker', 'namespace': 'default'},
         'spec': {
-            'nodeName': 'worker', 'terminationGracePeriodSeconds': 0, 'restartPolicy': 'Never',
+            'nodeName': 'worker',
+            'terminationGracePeriodSeconds': 0,
+            'restartPolicy': 'Never',
             'containers': [{'name': 'main', 'image': 'busybox', 'command': ['sh', '-c', WHERE]}],
         },
-    }  # fmt: skip
+    }
     cluster.kctl('create', '-f', '-', stdin=yaml.safe_dump(pod))
     cluster.kctl('wait', 'pod/on-worker', '--for=jsonpath={.status.phase}=Succeeded', '--timeout=60s')
     api = cluster.get('service', 'kubernetes')['spec']['clusterIP']

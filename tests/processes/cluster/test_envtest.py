@@ -84,22 +84,30 @@ class Suite:
     def etcd(self) -> contextlib.AbstractContextManager[None]:
         url = f'http://127.0.0.1:{self.etcd_port}'
         flags = {
-            'advertise-client-urls': url, 'listen-client-urls': url, 'data-dir': self.project / 'etcd',
+            'advertise-client-urls': url,
+            'listen-client-urls': url,
+            'data-dir': self.project / 'etcd',
             'listen-peer-urls': f'http://127.0.0.1:{self.peer_port}',
-        }  # fmt: skip
+        }
         return self._process(self.variables['TEST_ASSET_ETCD'], f'{url}/health', flags)
 
     @contextlib.contextmanager
     def server(self) -> Iterator[Http]:
         """Run the API server, and yield the client of envtest's first user."""
         flags = {
-            'allow-privileged': 'true', 'authorization-mode': 'RBAC', 'bind-address': '127.0.0.1',
-            'cert-dir': self.certs, 'client-ca-file': self.users.file, 'disable-admission-plugins': 'ServiceAccount',
-            'etcd-servers': f'http://127.0.0.1:{self.etcd_port}', 'secure-port': self.port,
-            'service-account-issuer': f'https://127.0.0.1:{self.port}/', 'service-cluster-ip-range': '10.0.0.0/24',
+            'allow-privileged': 'true',
+            'authorization-mode': 'RBAC',
+            'bind-address': '127.0.0.1',
+            'cert-dir': self.certs,
+            'client-ca-file': self.users.file,
+            'disable-admission-plugins': 'ServiceAccount',
+            'etcd-servers': f'http://127.0.0.1:{self.etcd_port}',
+            'secure-port': self.port,
+            'service-account-issuer': f'https://127.0.0.1:{self.port}/',
+            'service-cluster-ip-range': '10.0.0.0/24',
             'service-account-key-file': self.certs / 'sa-signer.crt',
             'service-account-signing-key-file': self.certs / 'sa-signer.key',
-        }  # fmt: skip
+        }
         program, health = self.variables['TEST_ASSET_KUBE_APISERVER'], f'https://127.0.0.1:{self.port}/healthz'
         with self._process(program, health, flags), self.user('admin', 'system:masters') as admin:
             yield admin
@@ -127,9 +135,11 @@ def test_a_suite_gets_a_bare_api_server_of_its_release(tmp_path):
         admin.call('POST', '/api/v1/namespaces', body={'metadata': {'name': 'suite'}})
         admin.call('POST', f'{NAMESPACE}/pods', body={**TEMPLATE, 'metadata': {'name': 'no-account'}})
         for unused in (
-            '/api/v1/serviceaccounts', '/api/v1/nodes', '/apis/storage.k8s.io/v1/storageclasses',
+            '/api/v1/serviceaccounts',
+            '/api/v1/nodes',
+            '/apis/storage.k8s.io/v1/storageclasses',
             '/apis/apiextensions.k8s.io/v1/customresourcedefinitions',
-        ):  # fmt: skip
+        ):
             assert not names(admin, unused)
 
 

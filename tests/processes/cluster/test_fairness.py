@@ -29,10 +29,12 @@ def flood(cluster: LocalCluster, tmp_path: Path) -> Iterator[subprocess.Popen[st
     config.write_text(cluster.kctl('create', 'user', 'mallory', '--lasts', '1h').stdout)
     group = 'rbac.authorization.k8s.io'
     binding = {
-        'apiVersion': f'{group}/v1', 'kind': 'RoleBinding', 'metadata': {'name': 'mallory', 'namespace': 'default'},
+        'apiVersion': f'{group}/v1',
+        'kind': 'RoleBinding',
+        'metadata': {'name': 'mallory', 'namespace': 'default'},
         'roleRef': {'apiGroup': group, 'kind': 'ClusterRole', 'name': 'view'},
         'subjects': [{'apiGroup': group, 'kind': 'User', 'name': 'mallory'}],
-    }  # fmt: skip
+    }
     cluster.kctl('create', '-f', '-', stdin=json.dumps(binding))
     argv = [sys.executable, '-m', 'tests.support.flood', str(config), str(CONNECTIONS)]
     with subprocess.Popen(argv, cwd=ROOT, env=cluster.environment, stdout=subprocess.PIPE, text=True) as process:
@@ -45,19 +47,24 @@ def flood(cluster: LocalCluster, tmp_path: Path) -> Iterator[subprocess.Popen[st
 
 def deployment(namespace: str, turn: str) -> dict[str, Any]:
     container = {
-        'name': 'main', 'image': 'busybox', 'command': ['sh', '-c', 'sleep 3600'],
+        'name': 'main',
+        'image': 'busybox',
+        'command': ['sh', '-c', 'sleep 3600'],
         'env': [{'name': 'TURN', 'value': turn}],
-    }  # fmt: skip
+    }
     return {
-        'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': {'name': 'rolled', 'namespace': namespace},
+        'apiVersion': 'apps/v1',
+        'kind': 'Deployment',
+        'metadata': {'name': 'rolled', 'namespace': namespace},
         'spec': {
-            'replicas': 3, 'selector': {'matchLabels': {'app': 'rolled'}},
+            'replicas': 3,
+            'selector': {'matchLabels': {'app': 'rolled'}},
             'template': {
                 'metadata': {'labels': {'app': 'rolled'}},
                 'spec': {'terminationGracePeriodSeconds': 0, 'containers': [container]},
             },
         },
-    }  # fmt: skip
+    }
 
 
 def renewals(cluster: LocalCluster, namespace: str) -> dict[str, datetime]:

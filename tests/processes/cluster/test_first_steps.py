@@ -45,13 +45,29 @@ def test_a_new_cluster_has_two_nodes_that_take_pods(cluster: LocalCluster) -> No
 def test_nodes_and_pods_have_the_columns_of_kubernetes(each_kubectl: Run, hello: str) -> None:
     nodes = each_kubectl('get', 'nodes', '-o', 'wide').stdout
     assert columns(nodes) == [
-        'NAME', 'STATUS', 'ROLES', 'AGE', 'VERSION', 'INTERNAL-IP', 'EXTERNAL-IP', 'OS-IMAGE', 'KERNEL-VERSION',
+        'NAME',
+        'STATUS',
+        'ROLES',
+        'AGE',
+        'VERSION',
+        'INTERNAL-IP',
+        'EXTERNAL-IP',
+        'OS-IMAGE',
+        'KERNEL-VERSION',
         'CONTAINER-RUNTIME',
-    ]  # fmt: skip
+    ]
     pods = each_kubectl('get', 'pods', '-n', hello, '-o', 'wide').stdout
     assert columns(pods) == [
-        'NAME', 'READY', 'STATUS', 'RESTARTS', 'AGE', 'IP', 'NODE', 'NOMINATED NODE', 'READINESS GATES',
-    ]  # fmt: skip
+        'NAME',
+        'READY',
+        'STATUS',
+        'RESTARTS',
+        'AGE',
+        'IP',
+        'NODE',
+        'NOMINATED NODE',
+        'READINESS GATES',
+    ]
     deployments = each_kubectl('get', 'deployments', '-n', hello).stdout
     assert columns(deployments) == ['NAME', 'READY', 'UP-TO-DATE', 'AVAILABLE', 'AGE']
 

@@ -49,9 +49,14 @@ def supervisor(cluster: LocalCluster) -> psutil.Process:
 
 def pod(name: str, script: str, **spec: object) -> str:
     container = {'name': 'c', 'image': 'host:/bin/sh', 'args': ['-c', script]}
-    return json.dumps({
-        'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name}, 'spec': {'containers': [container], **spec},
-    })  # fmt: skip
+    return json.dumps(
+        {
+            'apiVersion': 'v1',
+            'kind': 'Pod',
+            'metadata': {'name': name},
+            'spec': {'containers': [container], **spec},
+        }
+    )
 
 
 def ordered_pod(notes: Path) -> str:

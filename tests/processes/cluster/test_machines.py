@@ -48,9 +48,11 @@ tls.wrap_socket(socket.create_connection(('kubernetes', 443)), server_hostname='
 
 def workload(kind, name, replicas, **pod):
     container = {
-        'name': 'c', 'image': 'py://knode.images.hello:main', 'ports': [{'containerPort': 8080}],
+        'name': 'c',
+        'image': 'py://knode.images.hello:main',
+        'ports': [{'containerPort': 8080}],
         'env': [{'name': 'POD_IP', 'valueFrom': {'fieldRef': {'fieldPath': 'status.podIP'}}}],
-    }  # fmt: skip
+    }
     template = {'metadata': {'labels': {'app': name}}, 'spec': {'containers': [container], **pod}}
     spec = {'replicas': replicas, 'selector': {'matchLabels': {'app': name}}, 'template': template}
     if kind == 'StatefulSet':

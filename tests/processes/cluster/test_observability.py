@@ -106,9 +106,10 @@ def test_kctl_prints_the_lines_around_each_match_once(cluster: LocalCluster):
     cluster.kctl('create', '-f', '-', stdin=pod('counting', 'seq 20'))
     cluster.kubectl('wait', 'pod/counting', '--for=jsonpath={.status.phase}=Succeeded')
     for context, expected in (
-        (('-B', '2'), '1 2 -- 5 6 7 8 -- 17 18 19'), (('-A', '1'), '2 3 -- 7 8 9 -- 19 20'),
+        (('-B', '2'), '1 2 -- 5 6 7 8 -- 17 18 19'),
+        (('-A', '1'), '2 3 -- 7 8 9 -- 19 20'),
         (('-C2', '-A3'), '1 2 3 4 5 6 7 8 9 10 11 -- 17 18 19 20'),
-    ):  # fmt: skip
+    ):
         assert search(cluster, '^(2|7|8|19)$', '-E', 'counting', *context) == expected.split()
 
 

@@ -20,9 +20,11 @@ TEMPLATE = {
     'spec': {'containers': [{'name': 'c', 'image': 'pause'}], 'hostNetwork': False, 'terminationGracePeriodSeconds': 0},
 }
 WEB = {
-    'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': {'name': 'web'},
+    'apiVersion': 'apps/v1',
+    'kind': 'Deployment',
+    'metadata': {'name': 'web'},
     'spec': {'selector': {'matchLabels': {'app': 'web'}}, 'template': TEMPLATE},
-}  # fmt: skip
+}
 
 
 def running(cluster):

@@ -33,9 +33,12 @@ while echo >> /a/log; do echo >> /b/log; sleep 0.01; done
 def manifests(image: str) -> str:
     claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
     container = {
-        'name': 'db', 'image': image, 'imagePullPolicy': 'IfNotPresent', 'command': ['sh', '-c', WRITER],
+        'name': 'db',
+        'image': image,
+        'imagePullPolicy': 'IfNotPresent',
+        'command': ['sh', '-c', WRITER],
         'volumeMounts': [{'name': name, 'mountPath': f'/{name}'} for name in 'ab'],
-    }  # fmt: skip
+    }
     volumes = [{'name': name, 'persistentVolumeClaim': {'claimName': name}} for name in 'ab']
     pod = {'containers': [container], 'volumes': volumes, 'securityContext': {'runAsUser': 999}}
     token = {'name': 'token', 'annotations': {'kubernetes.io/service-account.name': 'default'}}

@@ -19,30 +19,38 @@ CLIENTS = 6
 
 def web(replicas: int = 3) -> str:
     container = {
-        'name': 'c', 'image': 'agnhost', 'args': ['netexec', '--http-port=8080', '--udp-port=8081'],
+        'name': 'c',
+        'image': 'agnhost',
+        'args': ['netexec', '--http-port=8080', '--udp-port=8081'],
         'readinessProbe': {'httpGet': {'path': '/healthz', 'port': 8080}, 'periodSeconds': 1},
         'lifecycle': {'preStop': {'exec': {'command': ['sleep', '1']}}},
-    }  # fmt: skip
+    }
     deployment = {
-        'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': {'name': 'web'},
+        'apiVersion': 'apps/v1',
+        'kind': 'Deployment',
+        'metadata': {'name': 'web'},
         'spec': {
-            'replicas': replicas, 'selector': {'matchLabels': {'app': 'web'}},
+            'replicas': replicas,
+            'selector': {'matchLabels': {'app': 'web'}},
             'template': {
                 'metadata': {'labels': {'app': 'web'}},
                 'spec': {'terminationGracePeriodSeconds': 5, 'containers': [container]},
             },
         },
-    }  # fmt: skip
+    }
     service = {
-        'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 'web'},
+        'apiVersion': 'v1',
+        'kind': 'Service',
+        'metadata': {'name': 'web'},
         'spec': {
-            'type': 'NodePort', 'selector': {'app': 'web'},
+            'type': 'NodePort',
+            'selector': {'app': 'web'},
             'ports': [
                 {'name': 'http', 'port': 8000, 'targetPort': 8080},
                 {'name': 'udp', 'port': 8000, 'protocol': 'UDP', 'targetPort': 8081},
             ],
         },
-    }  # fmt: skip
+    }
     return json.dumps({'apiVersion': 'v1', 'kind': 'List', 'items': [deployment, service]})
 
 

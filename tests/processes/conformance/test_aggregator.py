@@ -126,8 +126,14 @@ async def register(api: Any, wardle: SimpleNamespace) -> None:
         await api.post('/api/v1/namespaces/default/services', {'metadata': meta, 'spec': {'ports': ports}})
     ).status == 201
     await api.post('/api/v1/namespaces/default/endpoints', {'metadata': meta, 'subsets': subsets})
-    spec = {'group': GROUP, 'version': VERSION, 'groupPriorityMinimum': 2000, 'versionPriority': 200,
-            'caBundle': wardle.ca, 'service': {**meta, 'port': 7443}}  # fmt: skip
+    spec = {
+        'group': GROUP,
+        'version': VERSION,
+        'groupPriorityMinimum': 2000,
+        'versionPriority': 200,
+        'caBundle': wardle.ca,
+        'service': {**meta, 'port': 7443},
+    }
     made = await api.post(APISERVICES, {'metadata': {'name': NAME, 'labels': {'sample': 'yes'}}, 'spec': spec})
     assert made.status == 201, made.text
     async with api.watch(f'{APISERVICES}?watch=true&resourceVersion=0&fieldSelector=metadata.name={NAME}') as event:
@@ -167,9 +173,19 @@ async def test_an_api_service_and_its_status_can_be_read_and_changed(api, wardle
     status = f'{APISERVICES}/{NAME}/status'
     found = (await api.get(status)).json
     assert _available(found)
-    patch = [{'op': 'add', 'path': '/status/conditions/-', 'value': {
-        'type': 'StatusPatched', 'status': 'True', 'reason': 'E2E', 'message': 'Set by e2e test',
-        'lastTransitionTime': '2026-01-01T00:00:00Z'}}]  # fmt: skip
+    patch = [
+        {
+            'op': 'add',
+            'path': '/status/conditions/-',
+            'value': {
+                'type': 'StatusPatched',
+                'status': 'True',
+                'reason': 'E2E',
+                'message': 'Set by e2e test',
+                'lastTransitionTime': '2026-01-01T00:00:00Z',
+            },
+        }
+    ]
     patched = await api.patch(status, patch, 'json-patch')
     assert 'StatusPatched' in {c['type'] for c in patched.json['status']['conditions']}
     listed = await api.get(f'{APISERVICES}?labelSelector=sample%3Dyes')

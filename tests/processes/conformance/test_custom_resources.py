@@ -50,13 +50,16 @@ async def test_kubectl_validates_and_explains_custom_resources_by_their_publishe
     ('schema', 'body', 'explained'),
     [
         pytest.param(
-            {'type': 'object', PRESERVE: True}, {'a': {'b': [{'c': 'd'}]}}, '<empty>',
+            {'type': 'object', PRESERVE: True},
+            {'a': {'b': [{'c': 'd'}]}},
+            '<empty>',
             marks=conformance(
                 'CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD without validation schema'
             ),
         ),
         pytest.param(
-            {'type': 'object', PRESERVE: True, 'properties': {'spec': {'type': 'object'}}}, {'a': {'b': [{'c': 'd'}]}},
+            {'type': 'object', PRESERVE: True, 'properties': {'spec': {'type': 'object'}}},
+            {'a': {'b': [{'c': 'd'}]}},
             'KIND:       Foo',
             marks=conformance(
                 'CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields at the '
@@ -64,9 +67,13 @@ async def test_kubectl_validates_and_explains_custom_resources_by_their_publishe
             ),
         ),
         pytest.param(
-            {'type': 'object', 'description': 'Unknown fields below spec.',
-             'properties': {'spec': {'type': 'object', PRESERVE: True}}},
-            {'spec': {'a': None, 'b': [{'c': 'd'}]}}, 'Unknown fields below spec.',
+            {
+                'type': 'object',
+                'description': 'Unknown fields below spec.',
+                'properties': {'spec': {'type': 'object', PRESERVE: True}},
+            },
+            {'spec': {'a': None, 'b': [{'c': 'd'}]}},
+            'Unknown fields below spec.',
             marks=conformance(
                 'CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields in an '
                 'embedded object'
@@ -74,7 +81,7 @@ async def test_kubectl_validates_and_explains_custom_resources_by_their_publishe
         ),
     ],
     ids=['without schema', 'at the root', 'in an embedded object'],
-)  # fmt: skip
+)
 async def test_kubectl_accepts_unknown_fields_where_the_schema_preserves_them(custom, kubectl, schema, body, explained):
     await custom.declare(crd('any', 'Foo', schema, 'v1'))
     assert await published(custom.api, 'any', 'v1', 'Foo') is not None

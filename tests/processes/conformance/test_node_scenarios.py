@@ -349,8 +349,10 @@ async def a_token_is_declined(world: World, name: str) -> None:
         await world.make(SERVICEACCOUNTS, f'{name}-{n}', **settings)
         spec = {} if pod is None else {'automountServiceAccountToken': pod}
         made = await world.create(f'{name}-{n}', 'true', serviceAccountName=f'{name}-{n}', **spec)
-        mounted = any(m['mountPath'] == '/var/run/secrets/kubernetes.io/serviceaccount'
-                      for m in made['spec']['containers'][0].get('volumeMounts') or ())  # fmt: skip
+        mounted = any(
+            m['mountPath'] == '/var/run/secrets/kubernetes.io/serviceaccount'
+            for m in made['spec']['containers'][0].get('volumeMounts') or ()
+        )
         assert mounted is (pod if pod is not None else account is not False), (account, pod)
 
 
@@ -392,10 +394,13 @@ async def proxies(world: World, name: str) -> None:
     await world.until(name, lambda p: condition(p, 'Ready') == 'True')
     base = f'/api/v1/namespaces/{world.namespace}'
     expected = {
-        f'{base}/pods/{name}:8080/proxy/': 'foo', f'{base}/pods/{name}:8081/proxy/some/path': 'bar',
-        f'{base}/services/{name}:http/proxy/': 'foo', f'{base}/services/{name}:second/proxy/some/path': 'bar',
-        f'{base}/services/{name}:80/proxy/': 'foo', f'{base}/services/{name}:81/proxy/': 'bar',
-    }  # fmt: skip
+        f'{base}/pods/{name}:8080/proxy/': 'foo',
+        f'{base}/pods/{name}:8081/proxy/some/path': 'bar',
+        f'{base}/services/{name}:http/proxy/': 'foo',
+        f'{base}/services/{name}:second/proxy/some/path': 'bar',
+        f'{base}/services/{name}:80/proxy/': 'foo',
+        f'{base}/services/{name}:81/proxy/': 'bar',
+    }
     await until(
         lambda: world.client.list(ENDPOINTS, world.namespace, field_selector=f'metadata.name={name}'),
         lambda found: any(subset.get('addresses') for held in found.items for subset in held.get('subsets') or ()),

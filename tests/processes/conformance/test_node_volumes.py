@@ -116,9 +116,11 @@ def of_the_pod() -> Iterator[Row]:
         item = {'x': downward(projected, {**name, 'mode': 0o400})}
         yield Row(f'{kind} should set mode on item file', item, 'stat -Lc %a /v/x/f', '400')
         for resource, divisor, prints in (
-            ('limits.cpu', '1m', '1250'), ('limits.memory', '1Mi', '64'),
-            ('requests.cpu', '1m', '250'), ('requests.memory', '1Mi', '32'),
-        ):  # fmt: skip
+            ('limits.cpu', '1m', '1250'),
+            ('limits.memory', '1Mi', '64'),
+            ('requests.cpu', '1m', '250'),
+            ('requests.memory', '1Mi', '32'),
+        ):
             ref = {'containerName': 'c', 'resource': resource, 'divisor': divisor}
             what = f"container's {resource.split('.')[1]} {resource.split('.')[0].removesuffix('s')}"
             volume = {'x': downward(projected, {'path': 'f', 'resourceFieldRef': ref})}
@@ -136,8 +138,13 @@ def empty_directories() -> Iterator[Row]:
         kind = 'stat -f -c %T /v/x' if medium else 'true'
         shown = 'tmpfs\n' if medium else ''
         name = 'tmpfs' if medium else 'default medium'
-        yield Row(f'EmptyDir volumes volume on {name} should have the correct mode', volume,
-                  f'stat -c %a /v/x; {kind}', f'{1777 if medium else 777}\n{shown}', spec=at_level('s0'))  # fmt: skip
+        yield Row(
+            f'EmptyDir volumes volume on {name} should have the correct mode',
+            volume,
+            f'stat -c %a /v/x; {kind}',
+            f'{1777 if medium else 777}\n{shown}',
+            spec=at_level('s0'),
+        )
         for user in ('root', 'non-root'):
             for mode in ('0644', '0666', '0777'):
                 script = f'echo content > /v/x/f; chmod {mode} /v/x/f; stat -c %a /v/x/f; cat /v/x/f; stat -c %u /v/x/f; {kind}'
@@ -148,23 +155,43 @@ def empty_directories() -> Iterator[Row]:
 
 
 def wrapped() -> Iterator[Row]:
-    yield Row('EmptyDir wrapper volumes should not conflict', {'x': source('Secrets', 'o'), 'y': source('ConfigMap', 'o')},
-              'cat /v/x/data-1 /v/y/data-2', 'value-1value-2')  # fmt: skip
+    yield Row(
+        'EmptyDir wrapper volumes should not conflict',
+        {'x': source('Secrets', 'o'), 'y': source('ConfigMap', 'o')},
+        'cat /v/x/data-1 /v/y/data-2',
+        'value-1value-2',
+    )
     many = {f'x{n}': source('ConfigMap', 'o') for n in range(50)}
-    yield Row('EmptyDir wrapper volumes should not cause race condition when used for configmaps', many,
-              'cat /v/x*/data-1 | wc -c', str(50 * len('value-1')))  # fmt: skip
+    yield Row(
+        'EmptyDir wrapper volumes should not cause race condition when used for configmaps',
+        many,
+        'cat /v/x*/data-1 | wc -c',
+        str(50 * len('value-1')),
+    )
     parts = [
         {'downwardAPI': {'items': [{'path': 'podname', 'fieldRef': {'fieldPath': 'metadata.name'}}]}},
         {'secret': {'name': 'o', 'items': [{'key': 'data-1', 'path': 'secret/data'}]}},
         {'configMap': {'name': 'o', 'items': [{'key': 'data-2', 'path': 'map/data'}]}},
     ]
-    yield Row('Projected combined should project all components that make up the projection API',
-              {'x': {'projected': {'sources': parts}}}, 'cd /v/x; cat podname secret/data map/data', '{pod}value-1value-2')  # fmt: skip
+    yield Row(
+        'Projected combined should project all components that make up the projection API',
+        {'x': {'projected': {'sources': parts}}},
+        'cd /v/x; cat podname secret/data map/data',
+        '{pod}value-1value-2',
+    )
     binary = {'x': source('ConfigMap', 'binary')}
-    yield Row('ConfigMap binary data should be reflected in volume', binary, 'od -An -tx1 /v/x/dump.bin; cat /v/x/text',
-              ' de ca fe ba d0 fe ff\nvalue')  # fmt: skip
-    yield Row('Secrets should be able to mount in a volume regardless of a different secret existing with same name in different namespace',
-              {'x': source('Secrets', 'twin')}, 'cat /v/x/k', 'mine')  # fmt: skip
+    yield Row(
+        'ConfigMap binary data should be reflected in volume',
+        binary,
+        'od -An -tx1 /v/x/dump.bin; cat /v/x/text',
+        ' de ca fe ba d0 fe ff\nvalue',
+    )
+    yield Row(
+        'Secrets should be able to mount in a volume regardless of a different secret existing with same name in different namespace',
+        {'x': source('Secrets', 'twin')},
+        'cat /v/x/k',
+        'mine',
+    )
 
 
 def sub_paths() -> Iterator[Row]:
@@ -182,8 +209,14 @@ def sub_paths() -> Iterator[Row]:
     ):
         yield Row(title + word, {'x': volume}, script, prints, spec=spec, mounts=({**mount, 'subPath': path},))
     over = {**mount, 'mountPath': '/etc/resolv.conf', 'subPath': 'data-1'}
-    yield Row(f'{title}configmap pod with mountPath of existing file', {'x': source('ConfigMap', 'o')},
-              'cat /etc/resolv.conf', 'value-1', spec=spec, mounts=(over,))  # fmt: skip
+    yield Row(
+        f'{title}configmap pod with mountPath of existing file',
+        {'x': source('ConfigMap', 'o')},
+        'cat /etc/resolv.conf',
+        'value-1',
+        spec=spec,
+        mounts=(over,),
+    )
 
 
 ROWS = [*of_objects(), *of_the_pod(), *empty_directories(), *wrapped(), *sub_paths()]
@@ -210,8 +243,10 @@ async def run_all(cluster: LocalCluster, rows: list[Row]) -> dict[str, str | Bas
         await world.make(SECRETS, 'twin', stringData={'k': hushed('mine')})
         await other.make(SECRETS, 'twin', stringData={'k': hushed('theirs')})
         ends = await at_once({n: partial(outcome, world, row, f'p{n}') for n, row in enumerate(rows)})
-        return {r.name: e.replace(f'p{n}', '{pod}').replace(MARK, '') if isinstance(e, str) else e
-                for n, (r, e) in enumerate(zip(rows, ends.values(), strict=True))}  # fmt: skip
+        return {
+            r.name: e.replace(f'p{n}', '{pod}').replace(MARK, '') if isinstance(e, str) else e
+            for n, (r, e) in enumerate(zip(rows, ends.values(), strict=True))
+        }
 
 
 @pytest.fixture(scope='module')

@@ -107,8 +107,13 @@ async def a_disruption_is_ignored(world: World, name: str) -> None:
 
 def serving(resource: Resource) -> Scenario:
     async def run(world: World, name: str) -> None:
-        pod = template(name, policy='Always', image='agnhost', args=['serve-hostname'],
-                       readinessProbe={'tcpSocket': {'port': 9376}, 'periodSeconds': 1})  # fmt: skip
+        pod = template(
+            name,
+            policy='Always',
+            image='agnhost',
+            args=['serve-hostname'],
+            readinessProbe={'tcpSocket': {'port': 9376}, 'periodSeconds': 1},
+        )
         selector = {'app': name} if resource is REPLICATIONCONTROLLERS else {'matchLabels': {'app': name}}
         await world.make(resource, name, spec={'replicas': 2, 'selector': selector, 'template': pod})
         for found in await pods_of(world, name, 2, lambda p: condition(p, 'Ready') == 'True'):
@@ -194,8 +199,20 @@ def test_logs_are_filtered(cluster: LocalCluster) -> None:
     cluster.kubectl('create', 'namespace', 'filtered')
     logs = ('logs', '-n', 'filtered', 'generator')
     try:
-        cluster.kubectl('run', '-n', 'filtered', 'generator', '--image=agnhost', '--restart=Never', '--', 'logs-generator',
-                        '--log-lines-total', '100', '--run-duration', '0s')  # fmt: skip
+        cluster.kubectl(
+            'run',
+            '-n',
+            'filtered',
+            'generator',
+            '--image=agnhost',
+            '--restart=Never',
+            '--',
+            'logs-generator',
+            '--log-lines-total',
+            '100',
+            '--run-duration',
+            '0s',
+        )
         cluster.kubectl(
             'wait', '-n', 'filtered', 'pod/generator', '--for=jsonpath={.status.phase}=Succeeded', '--timeout=60s'
         )

@@ -16,6 +16,10 @@ async def test_a_storage_version_migration_supports_every_verb(api):
     initial = {'spec': {'resource': {'group': 'example.com', 'resource': 'sites'}}}
     status = {'status': {'resourceVersion': '7'}}
     await crud(
-        api, STORAGEVERSIONMIGRATIONS, initial, {'metadata': {'annotations': {'updated': 'true'}}},
-        status=status, status_patches={'merge-patch': status, 'apply-patch': status},
-    )  # fmt: skip
+        api,
+        STORAGEVERSIONMIGRATIONS,
+        initial,
+        {'metadata': {'annotations': {'updated': 'true'}}},
+        status=status,
+        status_patches={'merge-patch': status, 'apply-patch': status},
+    )

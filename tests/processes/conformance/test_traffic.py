@@ -45,9 +45,12 @@ async def serve(
     for name in names:
         meta = {'name': name, 'namespace': world.namespace, 'labels': {'app': app}}
         container = {
-            'name': 'c', 'image': 'agnhost', 'args': args, 'ports': [*ports],
+            'name': 'c',
+            'image': 'agnhost',
+            'args': args,
+            'ports': [*ports],
             'readinessProbe': {'httpGet': {'path': '/healthz', 'port': http}, 'periodSeconds': 1},
-        }  # fmt: skip
+        }
         body = {'terminationGracePeriodSeconds': 1, 'containers': [container], **spec}
         await world.client.create(PODS, {'metadata': meta, 'spec': body})
     return [(await world.until(n, lambda pod: condition(pod, 'Ready') == 'True'))['status']['podIP'] for n in names]
@@ -148,9 +151,10 @@ async def sliced_by_hand(world: World, name: str, *ends: tuple[str, int]) -> str
     for port, (address, target) in zip(ports, ends, strict=True):
         piece = {
             'metadata': {'generateName': 'e2e-custom-slice', 'namespace': world.namespace, 'labels': labels},
-            'addressType': 'IPv4', 'endpoints': [{'addresses': [address], 'conditions': {'ready': True}}],
+            'addressType': 'IPv4',
+            'endpoints': [{'addresses': [address], 'conditions': {'ready': True}}],
             'ports': [{'name': port['name'], 'port': target, 'protocol': 'TCP'}],
-        }  # fmt: skip
+        }
         await world.client.create(ENDPOINTSLICES, piece)
     return str(made['spec']['clusterIP'])
 
@@ -272,9 +276,12 @@ async def a_guestbook(world: World, name: str) -> None:
     for app, (replicas, port, flags) in BOOK.items():
         meta, labels = {'name': app, 'namespace': world.namespace}, {'app': app}
         container = {
-            'name': 'c', 'image': 'agnhost', 'args': ['guestbook', *flags], 'ports': [{'containerPort': port}],
+            'name': 'c',
+            'image': 'agnhost',
+            'args': ['guestbook', *flags],
+            'ports': [{'containerPort': port}],
             'readinessProbe': {'tcpSocket': {'port': port}, 'periodSeconds': 1},
-        }  # fmt: skip
+        }
         pod = {'metadata': {'labels': labels}, 'spec': {'terminationGracePeriodSeconds': 1, 'containers': [container]}}
         spec = {'replicas': replicas, 'selector': {'matchLabels': labels}, 'template': pod}
         await world.client.create(DEPLOYMENTS, {'metadata': meta, 'spec': spec})
@@ -337,10 +344,17 @@ async def headless(world: World, name: str, **spec: Any) -> str:
 async def names_of_the_api(world: World, name: str) -> None:
     api = (await world.client.get(SERVICES, 'kubernetes', 'default'))['spec']['clusterIP']
     full = 'kubernetes.default.svc.cluster.local'
-    await told(world, name, {
-        f'A {full}': api, 'A kubernetes.default.svc': api, 'A kubernetes.default': api,
-        f'SRV _https._tcp.{full}': f'0 100 443 {full}.', f'PTR {api}': f'{full}.',
-    })  # fmt: skip
+    await told(
+        world,
+        name,
+        {
+            f'A {full}': api,
+            'A kubernetes.default.svc': api,
+            'A kubernetes.default': api,
+            f'SRV _https._tcp.{full}': f'0 100 443 {full}.',
+            f'PTR {api}': f'{full}.',
+        },
+    )
 
 
 @scenario(
@@ -353,13 +367,22 @@ async def names_of_services(world: World, name: str) -> None:
     await serve(world, name)
     pod = await headless(world, head)
     full = f'{ns}.svc.cluster.local'
-    await told(world, f'{name}-ask', {
-        f'A {name}': address, f'A {name}.{ns}': address, f'A {name}.{ns}.svc': address, f'A {name}.{full}': address,
-        f'A {head}': pod, f'A {head}.{ns}.svc': pod,
-        f'SRV _http._tcp.{name}.{ns}.svc': f'0 100 80 {name}.{full}.',
-        f'SRV _http._tcp.{head}.{ns}.svc': f'0 100 {HTTP} host.{head}.{full}.',
-        f'PTR {address}': f'{name}.{full}.', f'PTR {pod}': f'host.{head}.{full}.',
-    })  # fmt: skip
+    await told(
+        world,
+        f'{name}-ask',
+        {
+            f'A {name}': address,
+            f'A {name}.{ns}': address,
+            f'A {name}.{ns}.svc': address,
+            f'A {name}.{full}': address,
+            f'A {head}': pod,
+            f'A {head}.{ns}.svc': pod,
+            f'SRV _http._tcp.{name}.{ns}.svc': f'0 100 80 {name}.{full}.',
+            f'SRV _http._tcp.{head}.{ns}.svc': f'0 100 {HTTP} host.{head}.{full}.',
+            f'PTR {address}': f'{name}.{full}.',
+            f'PTR {pod}': f'host.{head}.{full}.',
+        },
+    )
 
 
 @scenario('DNS should provide DNS for pods for Hostname', 'DNS should provide DNS for pods for Subdomain')

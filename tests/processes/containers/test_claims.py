@@ -8,10 +8,12 @@ from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS
 async def test_what_a_pod_wrote_is_read_from_its_claim_and_from_a_clone(pods):
     async def run(name, claim, script):
         return await pods.script(
-            script, name, securityContext={'runAsUser': 1000, 'fsGroup': 2000},
+            script,
+            name,
+            securityContext={'runAsUser': 1000, 'fsGroup': 2000},
             volumes=[{'name': 'v', 'persistentVolumeClaim': {'claimName': claim}}],
             container={'volumeMounts': [{'name': 'v', 'mountPath': '/data'}]},
-        )  # fmt: skip
+        )
 
     spec = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
     await pods.make(PERSISTENTVOLUMECLAIMS, 'first', spec=spec)

@@ -34,9 +34,11 @@ async def driver(private_pods):
     await pods.idle('plugin', nodeName=NODE, volumes=host_paths(k=KUBELET), container=container)
     made = Driver(pods.namespace, pods.machine.data / NODE / 'root', partial(pods.sh, 'plugin'))
     spec = {
-        'podInfoOnMount': True, 'volumeLifecycleModes': ['Persistent', 'Ephemeral'], 'fsGroupPolicy': 'File',
+        'podInfoOnMount': True,
+        'volumeLifecycleModes': ['Persistent', 'Ephemeral'],
+        'fsGroupPolicy': 'File',
         'tokenRequests': [{'audience': 'vault'}],
-    }  # fmt: skip
+    }
     await pods.client.create(CSIDRIVERS, {'metadata': {'name': made.name}, 'spec': spec})
     await pods.make(SECRETS, 'key', stringData={'word': hushed('sesame')})
     await made.start()

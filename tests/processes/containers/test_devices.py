@@ -15,9 +15,10 @@ from tests.support.containers.volumes import host_paths, mounted
 
 pytestmark = pytest.mark.needs('mount')
 CLAIMING = {
-    'nodeName': NODE, 'resourceClaims': [{'name': 'c', 'resourceClaimName': 'c'}],
+    'nodeName': NODE,
+    'resourceClaims': [{'name': 'c', 'resourceClaimName': 'c'}],
     'container': {'resources': {'claims': [{'name': 'c'}]}},
-}  # fmt: skip
+}
 OPENABLE = 'test -c /dev/gpu0 && ! grep " /dev/gpu0 .*nodev" /proc/mounts && echo device'
 
 

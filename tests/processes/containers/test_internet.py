@@ -30,11 +30,14 @@ def test_a_pod_fetches_a_page_from_another_network_and_is_refused_at_a_closed_po
     cluster = LocalCluster(tmp_path / 'cluster', next(port_bases))
     with holding('unshare', '-rn') as machine, holding(*inside(machine), 'unshare', '-n') as internet:
         for where, words in (
-            (machine, 'link set lo up'), (machine, 'link add type veth'),
+            (machine, 'link set lo up'),
+            (machine, 'link add type veth'),
             (machine, f'link set veth1 netns {internet.pid}'),
-            (machine, f'address add {MACHINE}/24 dev veth0'), (machine, 'link set veth0 up'),
-            (internet, f'address add {FAR}/24 dev veth1'), (internet, 'link set veth1 up'),
-        ):  # fmt: skip
+            (machine, f'address add {MACHINE}/24 dev veth0'),
+            (machine, 'link set veth0 up'),
+            (internet, f'address add {FAR}/24 dev veth1'),
+            (internet, 'link set veth1 up'),
+        ):
             subprocess.run([*inside(where), 'busybox', 'ip', *words.split()], check=True)
         cluster.prefix = inside(machine)
         with subprocess.Popen([*inside(internet), 'busybox', 'httpd', '-f', '-h', tmp_path]) as server:

@@ -42,9 +42,13 @@ async def test_a_process_that_leaves_its_session_ends_with_the_pod_as_do_its_fil
 async def test_the_image_names_user_directory_variables_and_command(pods):
     script = 'id -u; id -g; pwd; echo $A $B $0 > /dev/stdout'
     image = built(
-        pods, User='1000', WorkingDir='/made/here', Env=['A=image', 'B=image'], Entrypoint=['sh', '-c', script],
+        pods,
+        User='1000',
+        WorkingDir='/made/here',
+        Env=['A=image', 'B=image'],
+        Entrypoint=['sh', '-c', script],
         Cmd=['default'],
-    )  # fmt: skip
+    )
     found = await pods.output('p', image=image, container={'env': [{'name': 'B', 'value': 'pod'}]})
     assert found.splitlines() == ['1000', '1000', '/made/here', 'image pod default']
     assert first(await pods.phase('p', 'Succeeded'))['user']['linux']['uid'] == 1000
@@ -101,8 +105,11 @@ async def test_root_of_a_container_has_the_usual_capabilities_and_no_way_to_sett
     script = 'grep CapEff /proc/1/status; grep -c " /proc/sys proc ro" /proc/mounts; wc -c < /proc/timer_list; '
     script += 'for d in / /dev /dev/shm; do (mknod $d/z c 1 5 && head -c1 $d/z) >/dev/null 2>&1 || echo refused; done'
     assert await pods.script(script) == [
-        'CapEff:\t00000000a80425fb', '1', '0', *['refused'] * 3,
-    ]  # fmt: skip
+        'CapEff:\t00000000a80425fb',
+        '1',
+        '0',
+        *['refused'] * 3,
+    ]
 
 
 async def test_a_restricted_security_context_holds_for_exec_too(pods):
@@ -110,10 +117,14 @@ async def test_a_restricted_security_context_holds_for_exec_too(pods):
         image=built(pods, [directory('state', mode=0o777)], Volumes={'/state': {}}),
         securityContext={'fsGroup': 3000},
         **secured(
-            runAsUser=1234, runAsGroup=2345, allowPrivilegeEscalation=False, readOnlyRootFilesystem=True,
-            capabilities={'drop': ['ALL']}, seccompProfile={'type': 'RuntimeDefault'},
+            runAsUser=1234,
+            runAsGroup=2345,
+            allowPrivilegeEscalation=False,
+            readOnlyRootFilesystem=True,
+            capabilities={'drop': ['ALL']},
+            seccompProfile={'type': 'RuntimeDefault'},
         ),
-    )  # fmt: skip
+    )
     for process in ('1', 'self'):
         status = dict(line.partition(':\t')[::2] for line in pods.sh('p', f'cat /proc/{process}/status').splitlines())
         assert (status['Uid'].split()[0], status['Gid'].split()[0]) == ('1234', '2345')
@@ -121,8 +132,10 @@ async def test_a_restricted_security_context_holds_for_exec_too(pods):
         assert pods.single_user or '3000' in status['Groups'].split()
     script = 'exec 2>&1; touch /state/x /tmp/x; unshare -U true; head -c3 /run/secrets/*/*/token'
     assert [line.split(': ')[-1] for line in pods.sh('p', script).splitlines()] == [
-        'Read-only file system', 'Operation not permitted', 'eyJ',
-    ]  # fmt: skip
+        'Read-only file system',
+        'Operation not permitted',
+        'eyJ',
+    ]
 
 
 @pytest.mark.needs('mount')

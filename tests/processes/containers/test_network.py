@@ -127,9 +127,12 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
     x, (friend, stranger, outsider) = model.spaces['x'], ('127.9.0.1', '127.9.0.2', '127.10.0.1')
     await asyncio.gather(model.start('xa', {'containerPort': 80, 'hostPort': 18091}), model.start('xb'))
     service = await model.expose(
-        'xa', 'lb', type='LoadBalancer', externalTrafficPolicy='Local',
+        'xa',
+        'lb',
+        type='LoadBalancer',
+        externalTrafficPolicy='Local',
         loadBalancerSourceRanges=['127.0.0.1/32', '127.9.0.0/16', '127.64.0.0/11', CLUSTER_CIDR],
-    )  # fmt: skip
+    )
     await caught_up(x.client)
     [entry] = entries_of(await x.client.get(SERVICES, 'lb', x.namespace))
     balancer, node = (entry['ip'], served_port(entry, 90)), (await x.ready('a'))['status']['hostIP']

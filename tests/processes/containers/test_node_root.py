@@ -27,13 +27,18 @@ async def test_a_host_path_belongs_to_its_node_and_outlasts_its_pod(private_pods
 async def test_a_daemon_finds_what_it_expects_of_a_node(private_pods):
     pods = private_pods
     volumes = host_paths(
-        root='/', log='/var/log', id=('/etc/machine-id', 'File'), modules=('/lib/modules', 'Directory'),
-        null=('/dev/null', 'CharDevice'), plugins=('/var/lib/kubelet/plugins_registry', 'Directory'),
-    )  # fmt: skip
+        root='/',
+        log='/var/log',
+        id=('/etc/machine-id', 'File'),
+        modules=('/lib/modules', 'Directory'),
+        null=('/dev/null', 'CharDevice'),
+        plugins=('/var/lib/kubelet/plugins_registry', 'Directory'),
+    )
     container = mounted(
-        ('root', '/host', {'readOnly': True, 'mountPropagation': 'HostToContainer'}), ('log', '/var/log'),
+        ('root', '/host', {'readOnly': True, 'mountPropagation': 'HostToContainer'}),
+        ('log', '/var/log'),
         *((name, f'/{name}') for name in ('id', 'modules', 'null', 'plugins')),
-    )  # fmt: skip
+    )
     await pods.create('p', 'sh', '-c', 'echo hello; sleep 600', nodeName='node-2', volumes=volumes, container=container)
     await pods.running('p')
     await says(pods, 'p', 'hello')
@@ -71,8 +76,9 @@ async def test_directories_of_the_machine_appear_where_the_flag_puts_them(privat
     volumes = host_paths(rw=('/mnt/shared', 'Directory'), ro=('/mnt/read-only', 'Directory'))
     script = f'echo hello > /rw/{pods.namespace}; cat /ro/{pods.namespace}; touch /ro/x 2>&- || echo refused'
     assert await pods.script(script, volumes=volumes, container=mounted(('rw', '/rw'), ('ro', '/ro'))) == [
-        'hello', 'refused',
-    ]  # fmt: skip
+        'hello',
+        'refused',
+    ]
     assert (shared / pods.namespace).read_text() == 'hello\n'
 
 
@@ -85,9 +91,11 @@ async def test_a_persistent_volume_lies_in_its_node_and_is_recycled_there(privat
     term = {'matchExpressions': [{'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': ['node-2']}]}
     common = {'accessModes': ['ReadWriteOnce'], 'storageClassName': name}
     spec = {
-        kind: {'path': str(tmp_path)}, 'capacity': {'storage': '1Mi'}, 'persistentVolumeReclaimPolicy': 'Recycle',
+        kind: {'path': str(tmp_path)},
+        'capacity': {'storage': '1Mi'},
+        'persistentVolumeReclaimPolicy': 'Recycle',
         'nodeAffinity': {'required': {'nodeSelectorTerms': [term]}},
-    }  # fmt: skip
+    }
     await pods.client.create(PERSISTENTVOLUMES, {'metadata': {'name': name}, 'spec': common | spec})
     await pods.make(PERSISTENTVOLUMECLAIMS, 'c', spec=common | {'resources': {'requests': {'storage': '1Mi'}}})
     volumes = [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]
@@ -126,7 +134,10 @@ async def test_mounts_pass_between_the_pods_of_a_node_also_after_its_agent_was_k
     mount('later', 'b')
     await pods.delete('both')
     assert {pod: seen(pod) for pod in ('follower', 'none', 'later', 'far')} == {
-        'follower': ['a', 'b', 'own'], 'none': [], 'later': ['a', 'b'], 'far': [],
-    }  # fmt: skip
+        'follower': ['a', 'b', 'own'],
+        'none': [],
+        'later': ['a', 'b'],
+        'far': [],
+    }
     assert not (pods.machine.data.parent / 'shared' / 'certs').exists()
     assert str(pods.machine.data) not in Path('/proc/self/mountinfo').read_text()

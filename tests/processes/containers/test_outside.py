@@ -52,11 +52,13 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
         ('url', f'https://{uncertified}', 'failed to verify certificate'),
     ):
         hook = {
-            'name': f'{way}.example.com', 'admissionReviewVersions': ['v1'], 'sideEffects': 'None',
+            'name': f'{way}.example.com',
+            'admissionReviewVersions': ['v1'],
+            'sideEffects': 'None',
             'clientConfig': {way: where, 'caBundle': base64.b64encode(authority.certificate_pem).decode()},
             'namespaceSelector': {'matchLabels': {'kubernetes.io/metadata.name': pods.namespace}},
             'rules': [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['*'], 'resources': ['configmaps']}],
-        }  # fmt: skip
+        }
         await pods.client.create(VALIDATING, {'metadata': {'name': pods.namespace}, 'webhooks': [hook]})
         await until(lambda: refusal(pods), lambda text, expected=expected: expected in text, **PATIENTLY)
         await pods.client.delete(VALIDATING, pods.namespace)

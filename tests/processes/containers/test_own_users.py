@@ -42,9 +42,12 @@ async def own_users_work(pods):
     await pods.make(SECRETS, 's', stringData={'k': hushed('s')})
     claim = {'persistentVolumeClaim': {'claimName': 'own'}}
     volumes = mounted(
-        {'capabilities': {'add': ['SYS_ADMIN']}}, claim=claim, disk={'emptyDir': {}},
-        memory={'emptyDir': {'medium': 'Memory'}}, secret={'secret': {'secretName': 's', 'defaultMode': 0o400}},
-    )  # fmt: skip
+        {'capabilities': {'add': ['SYS_ADMIN']}},
+        claim=claim,
+        disk={'emptyDir': {}},
+        memory={'emptyDir': {'medium': 'Memory'}},
+        secret={'secret': {'secretName': 's', 'defaultMode': 0o400}},
+    )
     base, config = shell()
     pods.registry.content.image(pods.namespace, 'owned', [*base, [Entry('owned', uid=101)]], config=config)
     await pods.idle('own', image=f'{pods.registry.address}/{pods.namespace}:owned', hostUsers=False, **volumes)
@@ -53,9 +56,10 @@ async def own_users_work(pods):
         ls -dnL /owned /secret/k /etc/hosts /dev /; cat /secret/k > /dev/null; mount -t tmpfs x /home"""
     owners = {words[-1]: words[2] for words in map(str.split, pods.sh('own', script).splitlines())}
     assert owners == {
-        **dict.fromkeys(('/claim/f', '/disk/f', '/memory/f', '/dev/shm/f', '/etc/f'), '7'), '/owned': '101',
+        **dict.fromkeys(('/claim/f', '/disk/f', '/memory/f', '/dev/shm/f', '/etc/f'), '7'),
+        '/owned': '101',
         **dict.fromkeys(('/secret/k', '/etc/hosts', '/dev', '/'), '0'),
-    }  # fmt: skip
+    }
     extents = [line.split() for line in pods.sh('own', 'cat /proc/1/uid_map').splitlines()]
     assert sum(int(count) for *_, count in extents) == 65536
     shifted = mounted({}, v={'image': image_volume(pods)[0]['image']})
@@ -85,8 +89,10 @@ async def test_a_pod_gets_ids_of_its_own_under_root_and_a_clear_refusal_with_one
 
 @pytest.mark.needs('root', 'userns', 'mount')
 async def test_a_cluster_keeps_its_kind_of_ids_until_asked_and_its_data_in_both_directions(
-    new_cluster, registry, tmp_path  # noqa: F811
-):  # fmt: skip
+    new_cluster,  # noqa: F811
+    registry,
+    tmp_path,
+):
     machine, with_range = new_cluster(), subordinate.prefix(tmp_path / 'tools')
     claim = {'persistentVolumeClaim': {'claimName': 'data'}}
     volume = mounted({'runAsUser': 999}, v=claim)

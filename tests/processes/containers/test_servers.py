@@ -115,18 +115,22 @@ PSQL = 'psql -U postgres -tAqc'
 DATABASES = {
     'redis': ('/data', 6379, 'redis-cli set k kept && redis-cli save', 'redis-cli get k'),
     'postgres': (
-        '/var/lib/postgresql/data', 5432, f'{PSQL} "create table t as select \'kept\' k"', f'{PSQL} "select k from t"',
+        '/var/lib/postgresql/data',
+        5432,
+        f'{PSQL} "create table t as select \'kept\' k"',
+        f'{PSQL} "select k from t"',
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize('image', [pytest.param(n, marks=pytest.mark.needs('busybox', 'gosu', n)) for n in DATABASES])
 async def test_a_database_keeps_its_data_in_a_volume_over_a_new_pod(pods, image):
     path, port, write, read = DATABASES[image]
     container = {
-        'env': [{'name': 'POSTGRES_PASSWORD', 'value': 'x'}], 'volumeMounts': [{'name': 'v', 'mountPath': path}],
+        'env': [{'name': 'POSTGRES_PASSWORD', 'value': 'x'}],
+        'volumeMounts': [{'name': 'v', 'mountPath': path}],
         **probed(tcpSocket={'port': port}),
-    }  # fmt: skip
+    }
     volumes = [{'name': 'v', 'hostPath': {'path': f'{pods.host_path()}/data'}}]
     for command in (write, read):
         await pods.create('db', image=image, container=container, volumes=volumes, terminationGracePeriodSeconds=30)
@@ -178,11 +182,13 @@ async def test_the_api_server_reaches_a_low_port_as_a_proxy_and_as_the_client_of
     for trusted, words in ((stranger, 'failed to verify certificate'), (authority, 'denied the request: not today')):
         bundle = base64.b64encode(trusted.certificate_pem).decode()
         hook = {
-            'name': 'low.example.com', 'admissionReviewVersions': ['v1'], 'sideEffects': 'None',
+            'name': 'low.example.com',
+            'admissionReviewVersions': ['v1'],
+            'sideEffects': 'None',
             'clientConfig': {'service': {'namespace': pods.namespace, 'name': 'w'}, 'caBundle': bundle},
             'namespaceSelector': {'matchLabels': {'kubernetes.io/metadata.name': pods.namespace}},
             'rules': [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['*'], 'resources': ['configmaps']}],
-        }  # fmt: skip
+        }
         await pods.client.create(VALIDATING, {'metadata': {'name': pods.namespace}, 'webhooks': [hook]})
         await until(lambda: refusal(pods), lambda text, words=words: words in text, **PATIENTLY)
         await pods.client.delete(VALIDATING, pods.namespace)

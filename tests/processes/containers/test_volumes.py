@@ -26,10 +26,16 @@ async def test_volumes_inside_read_only_volumes_are_mounted_and_stay_over_update
     ]
     key = {'subPath': 'key'}
     container = mounted(
-        ('tls', '/conf/tls/all/a/key', key), ('all', '/conf/tls/all'), ('tls', '/conf/tls/'), ('tls', '/conf/d/tls'),
-        ('tls', '/conf/new', key), ('tls', '/conf/other', key), ('conf', '/conf'),
-        ('tls', '/empty/tls'), ('empty', '/empty', {'readOnly': True}),
-    )  # fmt: skip
+        ('tls', '/conf/tls/all/a/key', key),
+        ('all', '/conf/tls/all'),
+        ('tls', '/conf/tls/'),
+        ('tls', '/conf/d/tls'),
+        ('tls', '/conf/new', key),
+        ('tls', '/conf/other', key),
+        ('conf', '/conf'),
+        ('tls', '/empty/tls'),
+        ('empty', '/empty', {'readOnly': True}),
+    )
     await pods.idle(image=image, volumes=volumes, container=container)
     script = (
         'exec 2>&1; cd /conf; cat main d/site tls/all/main tls/key tls/all/a/key d/tls/key new other /empty/tls/key'
@@ -62,10 +68,12 @@ async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_mach
         nodeName=pod['spec']['nodeName'],
         volumes=host_paths(all='/var/log/', pods=('/var/log/pods', 'Directory'), links='/var/log/containers'),
         container=mounted(
-            ('all', '/var/log', {'readOnly': True}), ('pods', '/pods'), ('links', '/links'),
+            ('all', '/var/log', {'readOnly': True}),
+            ('pods', '/pods'),
+            ('links', '/links'),
             ('all', '/sub', {'subPath': 'pods'}),
         ),
-    )  # fmt: skip
+    )
     found = pods.sh('p', f'cat /var/log/containers/{link} /links/{link} /pods/{folder}/c/0.log /sub/{folder}/c/0.log')
     assert [line.partition(' ')[2] for line in found.splitlines()] == ['stdout F hello'] * 4
     assert pods.sh('p', f'readlink /links/{link}') == f'/var/log/pods/{folder}/c/0.log'
@@ -105,5 +113,7 @@ async def test_a_sidecars_mount_in_an_empty_dir_reaches_the_containers_that_ask_
     for name in 'ab':
         pods.sh('p', f'mkdir /v/{name}; mount -t tmpfs x /v/{name}; touch /v/{name}/of-{name}', '-c', name)
     assert [pods.sh('p', 'ls /v/*/* 2>&- || true', '-c', name).split() for name in 'abc'] == [
-        ['/v/a/of-a'], ['/v/a/of-a', '/v/b/of-b'], [],
-    ]  # fmt: skip
+        ['/v/a/of-a'],
+        ['/v/a/of-a', '/v/b/of-b'],
+        [],
+    ]

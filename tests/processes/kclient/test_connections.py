@@ -35,12 +35,16 @@ def plugged(folder: Path, program: str, **more: object) -> Path:
     script.write_text(f'#!/bin/sh\n{program}\n')
     script.chmod(stat.S_IRWXU)
     path = folder / 'config'
-    path.write_text(yaml.safe_dump({
-        'current-context': 'c',
-        'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
-        'clusters': [{'name': 'c', 'cluster': {'server': 'https://a', 'tls-server-name': 'b'}}],
-        'users': [{'name': 'u', 'user': {'exec': {'apiVersion': V1, 'command': './plugin', **more}}}],
-    }))  # fmt: skip
+    path.write_text(
+        yaml.safe_dump(
+            {
+                'current-context': 'c',
+                'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
+                'clusters': [{'name': 'c', 'cluster': {'server': 'https://a', 'tls-server-name': 'b'}}],
+                'users': [{'name': 'u', 'user': {'exec': {'apiVersion': V1, 'command': './plugin', **more}}}],
+            }
+        )
+    )
     return path
 
 

@@ -20,10 +20,16 @@ from tests.support.plane import Nodes, Plane, run_virtually
 @pytest.fixture
 async def manager(fake, tmp_path):
     path = tmp_path / 'kubeconfig'
-    path.write_text(yaml.safe_dump({
-        'clusters': [{'name': 'k', 'cluster': {'server': fake.url}}], 'users': [{'name': 'u', 'user': {}}],
-        'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}], 'current-context': 'k',
-    }))  # fmt: skip
+    path.write_text(
+        yaml.safe_dump(
+            {
+                'clusters': [{'name': 'k', 'cluster': {'server': fake.url}}],
+                'users': [{'name': 'u', 'user': {}}],
+                'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}],
+                'current-context': 'k',
+            }
+        )
+    )
     started = []
 
     async def start(identity: str) -> asyncio.subprocess.Process:

@@ -27,9 +27,18 @@ async def kstore(store: Any, *argv: str) -> tuple[int, list[Any], str]:
     """Run the command line, and return its exit code, the JSON objects printed, and standard error."""
     where = ','.join(f'{host}:{port}' for host, port in store.endpoints)
     child = await asyncio.create_subprocess_exec(
-        sys.executable, '-m', 'kstore', *argv, '--endpoints', where, '--json', '--timeout', '10',
-        stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-    )  # fmt: skip
+        sys.executable,
+        '-m',
+        'kstore',
+        *argv,
+        '--endpoints',
+        where,
+        '--json',
+        '--timeout',
+        '10',
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+    )
     out, err = await child.communicate()
     assert child.returncode is not None
     return child.returncode, [json.loads(line) for line in out.splitlines()], err.decode()

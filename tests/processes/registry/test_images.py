@@ -128,9 +128,15 @@ async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(t
         layers = [[Entry(f'{n}/{m}', os.urandom(20_000)) for m in range(100)] for n in range(4)]
         served.content.image('app', str(turn), layers)
         process = await asyncio.create_subprocess_exec(
-            sys.executable, '-c', PULLING, str(tmp_path), f'{served.address}/app:{turn}', stdout=subprocess.PIPE,
-            cwd=ROOT, env={**os.environ, 'STORE': str(tmp_path)},
-        )  # fmt: skip
+            sys.executable,
+            '-c',
+            PULLING,
+            str(tmp_path),
+            f'{served.address}/app:{turn}',
+            stdout=subprocess.PIPE,
+            cwd=ROOT,
+            env={**os.environ, 'STORE': str(tmp_path)},
+        )
         assert await process.stdout.readline() == b'pulling\n'
         try:
             async with asyncio.timeout(turn * chance.uniform(0.03, 0.1)):

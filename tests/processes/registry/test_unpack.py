@@ -37,15 +37,37 @@ def kinds(root):
 
 
 async def test_a_layer_is_unpacked_on_top_of_the_layers_below_it(any_node, served):
-    low = [directory('etc'), Entry('etc/a', b'low'), link('out', '/etc'), directory('d'), Entry('d/old', b'o'),
-           Entry('gone', b'g'), directory('whole/tree')]  # fmt: skip
-    high = [Entry('out/new', b'!'), hard('hard', 'etc/a'), Entry('.wh.gone'), Entry('.wh.whole'), Entry('.wh.never'),
-            Entry('d/new', b'n'), Entry('d/.wh..wh..opq'), Entry('.wh..wh.plnk')]  # fmt: skip
+    low = [
+        directory('etc'),
+        Entry('etc/a', b'low'),
+        link('out', '/etc'),
+        directory('d'),
+        Entry('d/old', b'o'),
+        Entry('gone', b'g'),
+        directory('whole/tree'),
+    ]
+    high = [
+        Entry('out/new', b'!'),
+        hard('hard', 'etc/a'),
+        Entry('.wh.gone'),
+        Entry('.wh.whole'),
+        Entry('.wh.never'),
+        Entry('d/new', b'n'),
+        Entry('d/.wh..wh..opq'),
+        Entry('.wh..wh.plnk'),
+    ]
     _, (_, top) = await unpacked(any_node, served, low, high)
     assert kinds(top) == {
-        'etc': False, 'etc/new': False, 'etc/a': False, 'hard': False, 'gone': True, 'whole': True, 'd': False,
-        'd/new': False, 'd/old': True,
-    }  # fmt: skip
+        'etc': False,
+        'etc/new': False,
+        'etc/a': False,
+        'hard': False,
+        'gone': True,
+        'whole': True,
+        'd': False,
+        'd/new': False,
+        'd/old': True,
+    }
     assert (top / 'hard').read_bytes() == b'low'
     assert (top / 'hard').samefile(top / 'etc' / 'a')
 
@@ -61,10 +83,15 @@ async def test_a_later_entry_replaces_an_earlier_one_of_another_kind(any_node, s
 async def test_owners_modes_times_and_long_names_are_kept(any_node, served):
     long = '/'.join(['n' * 200] * 4)
     entries = [
-        directory('closed', mode=0o500), Entry('closed/in', b'x'), Entry('s', mode=0o4755, uid=7, gid=8),
-        Entry(long, b'long'), Entry('ü\udcff', b'bytes'), Entry('odd', uid=4_000_000_000),
-        Entry('pipe', kind=tarfile.FIFOTYPE), Entry('x', pax={'SCHILY.xattr.user.word': 'yes', 'mtime': '12.5'}),
-    ]  # fmt: skip
+        directory('closed', mode=0o500),
+        Entry('closed/in', b'x'),
+        Entry('s', mode=0o4755, uid=7, gid=8),
+        Entry(long, b'long'),
+        Entry('ü\udcff', b'bytes'),
+        Entry('odd', uid=4_000_000_000),
+        Entry('pipe', kind=tarfile.FIFOTYPE),
+        Entry('x', pax={'SCHILY.xattr.user.word': 'yes', 'mtime': '12.5'}),
+    ]
     _, [root] = await unpacked(any_node, served, entries)
     assert (root / long).read_bytes() == b'long'
     assert (root / 'ü\udcff').read_bytes() == b'bytes'
@@ -91,9 +118,13 @@ async def test_nothing_is_written_outside_of_the_store(any_node, served, tmp_pat
     away = f'{outside}'.lstrip('/')
     low = [link('abs', str(outside)), link('up', '../' * 20 + away)]
     high = [
-        Entry(f'{"../" * 20}{away}/dots', b'!'), Entry(f'{outside}/absolute', b'!'), Entry('abs/through', b'!'),
-        Entry('up/through', b'!'), directory('abs/directory'), Entry('abs/.wh..wh..opq'),
-    ]  # fmt: skip
+        Entry(f'{"../" * 20}{away}/dots', b'!'),
+        Entry(f'{outside}/absolute', b'!'),
+        Entry('abs/through', b'!'),
+        Entry('up/through', b'!'),
+        directory('abs/directory'),
+        Entry('abs/.wh..wh..opq'),
+    ]
     inside = directory(away)  # where the links lead within the image
     await unpacked(any_node, served, [inside, *low], high, packing=packing)
     assert list(outside.iterdir()) == []

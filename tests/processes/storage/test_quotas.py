@@ -30,8 +30,13 @@ def test_xfs_and_ext4_enforce_the_size_of_volumes_and_clones(tmp_path):
     init.chmod(0o755)
     boot = 'mem=256M root=/dev/root rootfstype=hostfs ro uml_dir=. ubd0=./0 ubd1=./1 con=null con0=null,fd:1 quiet'
     printed = subprocess.run(
-        ['linux.uml', *boot.split(), f'init={init}'], cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True,
-        text=True, check=False, start_new_session=True,
-    ).stdout  # fmt: skip
+        ['linux.uml', *boot.split(), f'init={init}'],
+        cwd=tmp_path,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+        start_new_session=True,
+    ).stdout
     assert printed.count('quotas work') == 2, printed
     assert printed.count('0 MiB; reflinks: True') == printed.count('8 MiB; reflinks: False') == 1, printed

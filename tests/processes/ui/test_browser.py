@@ -243,9 +243,23 @@ def test_a_new_graph_begins_with_the_samples_of_the_server(visit: Visit, link: s
 
 def test_the_logs_tab_detects_the_levels_of_the_log_store(visit: Visit, link: str) -> None:
     parts = [
-        '\x1b[31m', '\x1b(B', 'ERROR', 'warn', 'constructor', 'level=', '"level":', '"severity": "', '50', 'E0102 03:',
-        ' ', '[', ']', ':', '/', 'x' * 120,
-    ]  # fmt: skip
+        '\x1b[31m',
+        '\x1b(B',
+        'ERROR',
+        'warn',
+        'constructor',
+        'level=',
+        '"level":',
+        '"severity": "',
+        '50',
+        'E0102 03:',
+        ' ',
+        '[',
+        ']',
+        ':',
+        '/',
+        'x' * 120,
+    ]
     rng = random.Random(1)
     lines = [''.join(rng.choices(parts, k=5)) for _ in range(2000)]
     detect = "lines => import('./parts/lines.js').then(({levelOf, plain}) => lines.map(line => levelOf(plain(line))))"

@@ -18,8 +18,10 @@ conformance = pytest.mark.conformance
 
 @conformance('API priority and fairness should support FlowSchema API operations')
 async def test_a_flow_schema_supports_every_verb(api):
-    rule = {'subjects': [{'kind': 'Group', 'group': {'name': 'g'}}],
-            'nonResourceRules': [{'verbs': ['get'], 'nonResourceURLs': ['/x']}]}  # fmt: skip
+    rule = {
+        'subjects': [{'kind': 'Group', 'group': {'name': 'g'}}],
+        'nonResourceRules': [{'verbs': ['get'], 'nonResourceURLs': ['/x']}],
+    }
     spec = {'priorityLevelConfiguration': {'name': 'global-default'}, 'matchingPrecedence': 9000, 'rules': [rule]}
     await life(api, 'flowcontrol.apiserver.k8s.io/v1', 'flowschemas', {'spec': spec}, None)
     path = '/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas'
@@ -39,10 +41,13 @@ async def test_a_priority_level_configuration_supports_every_verb(api):
 
 
 POLICY: Obj = {
-    'matchConstraints': {'resourceRules': [
-        {'apiGroups': ['apps'], 'apiVersions': ['v1'], 'operations': ['CREATE'], 'resources': ['deployments']}]},
+    'matchConstraints': {
+        'resourceRules': [
+            {'apiGroups': ['apps'], 'apiVersions': ['v1'], 'operations': ['CREATE'], 'resources': ['deployments']}
+        ]
+    },
     'validations': [{'expression': 'object.spec.replicas <= 100'}],
-}  # fmt: skip
+}
 
 
 @conformance(
@@ -111,7 +116,12 @@ async def test_a_subject_access_review_follows_the_subjects_roles(api):
     for path in (f'{base}/subjectaccessreviews', f'{base}/namespaces/default/localsubjectaccessreviews'):
         for verb, allowed in (('get', True), ('delete', False)):
             asked = {'namespace': 'default', 'verb': verb, 'resource': 'configmaps'}
-            review = await api.post(path, {'metadata': {'namespace': 'default'} if 'local' in path else {},
-                                           'spec': {'user': user, 'resourceAttributes': asked}})  # fmt: skip
+            review = await api.post(
+                path,
+                {
+                    'metadata': {'namespace': 'default'} if 'local' in path else {},
+                    'spec': {'user': user, 'resourceAttributes': asked},
+                },
+            )
             assert review.status == 201, review.text
             assert bool(review.json['status']['allowed']) is allowed, (path, verb)

@@ -106,10 +106,14 @@ def rule(resource: str, *operations: str, group: str = '') -> Obj:
 def webhooks(url: str, *rules: Obj, name: str = 'w', **more: Any) -> Obj:
     """A configuration with one webhook, for the marked namespace and for cluster-scoped objects."""
     hook = {
-        'name': f'{name}.example.com', 'clientConfig': {'url': url, 'caBundle': BUNDLE[0]}, 'rules': list(rules),
-        'sideEffects': 'None', 'admissionReviewVersions': ['v1'],
-        'namespaceSelector': {'matchLabels': {'webhooks': 'yes'}}, **more,
-    }  # fmt: skip
+        'name': f'{name}.example.com',
+        'clientConfig': {'url': url, 'caBundle': BUNDLE[0]},
+        'rules': list(rules),
+        'sideEffects': 'None',
+        'admissionReviewVersions': ['v1'],
+        'namespaceSelector': {'matchLabels': {'webhooks': 'yes'}},
+        **more,
+    }
     return {'metadata': {'name': name, 'labels': {'all': 'ours'}}, 'webhooks': [hook]}
 
 
@@ -260,10 +264,8 @@ async def test_a_webhook_mutates_a_custom_resource_after_its_storage_version_cha
 async def test_unknown_fields_that_a_webhook_adds_are_pruned(api, custom, define, hook):
     schema = {
         'type': 'object',
-        'properties': {'data': {'type': 'object', 'properties': {
-            k: {'type': 'string'} for k in ('key', 'stage-1')
-        }}},
-    }  # fmt: skip
+        'properties': {'data': {'type': 'object', 'properties': {k: {'type': 'string'} for k in ('key', 'stage-1')}}},
+    }
     await custom.declare(define(root=schema))
     for name in ('a', 'b'):
         hooks = webhooks(f'{hook.base}/stages', rule('crontabs', 'CREATE', group='stable.example.com'), name=name)
@@ -290,16 +292,25 @@ async def test_a_slow_webhook_is_awaited_up_to_its_timeout(api, hook):
     assert (await api.post(f'{CORE}/configmaps', configmap('soon'))).status == 201
 
 
-@pytest.mark.parametrize('kind', [
-    pytest.param('validating', marks=[
-        conformance(f'{SUITE} listing validating webhooks should work'),
-        conformance(f'{SUITE} patching/updating a validating webhook should work'),
-    ]),
-    pytest.param('mutating', marks=[
-        conformance(f'{SUITE} listing mutating webhooks should work'),
-        conformance(f'{SUITE} patching/updating a mutating webhook should work'),
-    ]),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    'kind',
+    [
+        pytest.param(
+            'validating',
+            marks=[
+                conformance(f'{SUITE} listing validating webhooks should work'),
+                conformance(f'{SUITE} patching/updating a validating webhook should work'),
+            ],
+        ),
+        pytest.param(
+            'mutating',
+            marks=[
+                conformance(f'{SUITE} listing mutating webhooks should work'),
+                conformance(f'{SUITE} patching/updating a mutating webhook should work'),
+            ],
+        ),
+    ],
+)
 async def test_configurations_are_listed_updated_and_deleted_together(api, hook, kind):
     path = f'/apis/{GROUP}/{kind}webhookconfigurations'
     url = f'{hook.base}/{"deny" if kind == "validating" else "unknown-field"}'
@@ -326,16 +337,25 @@ async def test_configurations_are_listed_updated_and_deleted_together(api, hook,
     await life(api, GROUP, f'{kind}webhookconfigurations', {'webhooks': []}, None)
 
 
-@pytest.mark.parametrize('kind', [
-    pytest.param('validating', marks=[
-        conformance(f'{SUITE} {CREATE} validating webhook configurations with match conditions'),
-        conformance(f'{SUITE} should reject validating webhook configurations with invalid match conditions'),
-    ]),
-    pytest.param('mutating', marks=[
-        conformance(f'{SUITE} {CREATE} mutating webhook configurations with match conditions'),
-        conformance(f'{SUITE} should reject mutating webhook configurations with invalid match conditions'),
-    ]),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    'kind',
+    [
+        pytest.param(
+            'validating',
+            marks=[
+                conformance(f'{SUITE} {CREATE} validating webhook configurations with match conditions'),
+                conformance(f'{SUITE} should reject validating webhook configurations with invalid match conditions'),
+            ],
+        ),
+        pytest.param(
+            'mutating',
+            marks=[
+                conformance(f'{SUITE} {CREATE} mutating webhook configurations with match conditions'),
+                conformance(f'{SUITE} should reject mutating webhook configurations with invalid match conditions'),
+            ],
+        ),
+    ],
+)
 async def test_valid_match_conditions_are_stored_and_invalid_ones_refused(api, hook, kind):
     path = f'/apis/{GROUP}/{kind}webhookconfigurations'
     one = [{'name': 'expression-1', 'expression': "object.metadata.namespace == 'production'"}]

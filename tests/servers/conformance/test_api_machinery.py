@@ -65,9 +65,13 @@ async def test_all_watchers_see_events_in_the_same_order(api):
 @conformance('Servers with support for API chunking should return chunks of results for list calls')
 async def test_list_pages_share_one_resource_version_and_have_no_gaps(api):
     for i in range(23):
-        await api.post('/api/v1/namespaces/default/podtemplates', {
-            'metadata': {'name': f't{i:02}'}, 'template': {'spec': {'containers': [{'name': 'c', 'image': 'i'}]}},
-        })  # fmt: skip
+        await api.post(
+            '/api/v1/namespaces/default/podtemplates',
+            {
+                'metadata': {'name': f't{i:02}'},
+                'template': {'spec': {'containers': [{'name': 'c', 'image': 'i'}]}},
+            },
+        )
     path, token, names, versions = '/api/v1/namespaces/default/podtemplates?limit=5', '', [], set()
     while True:
         page = (await api.get(f'{path}&continue={token}')).json
@@ -156,8 +160,10 @@ async def test_aggregated_discovery_lists_every_group(api, version):
     groups = [*reply.json['items'], *(await api.get('/api', headers={'Accept': accept})).json['items']]
     assert {
         f'{g["metadata"].get("name", "")}/{v["version"]}/{r["resource"]}'.lstrip('/')
-        for g in groups for v in g['versions'] for r in v['resources']
-    } >= LOCATED  # fmt: skip
+        for g in groups
+        for v in g['versions']
+        for r in v['resources']
+    } >= LOCATED
 
 
 DEPLOYMENT = (

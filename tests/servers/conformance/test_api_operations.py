@@ -127,9 +127,11 @@ async def test_an_ingress_class_supports_every_verb(api):
 @conformance('EndpointSlice should support creating EndpointSlice API operations')
 async def test_an_endpoint_slice_supports_every_verb(api):
     await life(
-        api, 'discovery.k8s.io/v1', 'endpointslices',
+        api,
+        'discovery.k8s.io/v1',
+        'endpointslices',
         {'addressType': 'IPv4', 'endpoints': [{'addresses': ['10.0.0.1']}], 'ports': [{'port': 80}]},
-    )  # fmt: skip
+    )
 
 
 @conformance('Lease lease API should be available')
@@ -281,9 +283,15 @@ async def test_core_events_support_every_verb(api):
 )
 async def test_events_of_the_events_group_support_every_verb(api):
     event = {
-        'regarding': {'namespace': 'default'}, 'reason': 'r', 'action': 'a', 'type': 'Normal', 'note': 'n',
-        'reportingController': 'c', 'reportingInstance': 'i', 'eventTime': '2026-01-01T00:00:00.000000Z',
-    }  # fmt: skip
+        'regarding': {'namespace': 'default'},
+        'reason': 'r',
+        'action': 'a',
+        'type': 'Normal',
+        'note': 'n',
+        'reportingController': 'c',
+        'reportingInstance': 'i',
+        'eventTime': '2026-01-01T00:00:00.000000Z',
+    }
     await life(api, 'events.k8s.io/v1', 'events', event)
 
 
@@ -297,9 +305,12 @@ async def test_a_limit_range_gives_defaults_and_bounds(api):
     core = '/api/v1/namespaces/default'
     await api.post(f'{core}/serviceaccounts', {'metadata': {'name': 'default'}})
     item = {
-        'type': 'Container', 'min': {'cpu': '50m', 'memory': '100Mi'}, 'max': {'cpu': '500m', 'memory': '500Mi'},
-        'default': {'cpu': '500m', 'memory': '500Mi'}, 'defaultRequest': {'cpu': '100m', 'memory': '200Mi'},
-    }  # fmt: skip
+        'type': 'Container',
+        'min': {'cpu': '50m', 'memory': '100Mi'},
+        'max': {'cpu': '500m', 'memory': '500Mi'},
+        'default': {'cpu': '500m', 'memory': '500Mi'},
+        'defaultRequest': {'cpu': '100m', 'memory': '200Mi'},
+    }
     assert (
         await api.post(f'{core}/limitranges', {'metadata': {'name': 'l'}, 'spec': {'limits': [item]}})
     ).status == 201

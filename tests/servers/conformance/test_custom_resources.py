@@ -104,8 +104,12 @@ PORT: Obj = {
         'protocol': {'type': 'string'},
     },
 }
-PORTS = {'type': 'array', 'items': PORT, 'x-kubernetes-list-type': 'map',
-         'x-kubernetes-list-map-keys': ['containerPort', 'protocol']}  # fmt: skip
+PORTS = {
+    'type': 'array',
+    'items': PORT,
+    'x-kubernetes-list-type': 'map',
+    'x-kubernetes-list-map-keys': ['containerPort', 'protocol'],
+}
 PATTERN = r'^(\d+|\*)(/\d+)?(\s+(\d+|\*)(/\d+)?){4}$'
 SPEC: Obj = {'foo': {'type': 'string'}, 'cronSpec': {'type': 'string', 'pattern': PATTERN}, 'ports': PORTS}
 MANIFEST = """
@@ -161,9 +165,14 @@ async def test_an_apply_names_what_the_schema_does_not_declare(custom, define, v
 
 @conformance('FieldValidation should detect unknown metadata fields in both the root and embedded object of a CR')
 async def test_unknown_metadata_is_named_at_the_root_and_in_embedded_objects(custom, define):
-    template = {'type': 'object', 'x-kubernetes-embedded-resource': True, 'properties': {
-        'metadata': {'type': 'object', 'properties': {'name': {'type': 'string'}}}, 'spec': {'type': 'object'},
-    }}  # fmt: skip
+    template = {
+        'type': 'object',
+        'x-kubernetes-embedded-resource': True,
+        'properties': {
+            'metadata': {'type': 'object', 'properties': {'name': {'type': 'string'}}},
+            'spec': {'type': 'object'},
+        },
+    }
     await custom.declare(define({'type': 'object', PRESERVE: True, 'properties': {**SPEC, 'template': template}}))
     inner = '\n  template:\n    apiversion: foo/v1\n    kind: Sub\n    metadata: {unknownSubMeta: unknown, name: sub}'
     text = MANIFEST.replace('\n  foo: foo1', inner).replace('  name: mytest', '  name: mytest\n  unknownMeta: unknown')

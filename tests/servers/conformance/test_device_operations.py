@@ -25,9 +25,14 @@ async def test_a_resource_claim_supports_every_verb_and_every_kind_of_patch(api)
     label = [{'op': 'add', 'path': '/metadata/labels/test.dra.example.com', 'value': 'test'}]
     allocate = [{'op': 'add', 'path': '/status/allocation', 'value': {}}]
     await crud(
-        api, RESOURCECLAIMS, CLAIM, LABELLED, patches=dict.fromkeys(MERGING, LABELLED) | {'json-patch': label},
-        status=status, status_patches=dict.fromkeys(MERGING, status) | {'json-patch': allocate},
-    )  # fmt: skip
+        api,
+        RESOURCECLAIMS,
+        CLAIM,
+        LABELLED,
+        patches=dict.fromkeys(MERGING, LABELLED) | {'json-patch': label},
+        status=status,
+        status_patches=dict.fromkeys(MERGING, status) | {'json-patch': allocate},
+    )
 
 
 @conformance('CRUD Tests resource.k8s.io/v1 ResourceClaimTemplate')

@@ -41,10 +41,17 @@ async def deploy(api: Any, name: str, replicas: int, namespace: str = 'marked') 
 
 @conformance(f'{SUITE} should validate against a Deployment')
 async def test_an_admission_policy_validates_deployments_where_its_binding_applies(api):
-    await enforce(api, [
-        {'expression': 'object.spec.replicas > 1', 'messageExpression': "'wants more, got ' + object.spec.replicas"},
-        {'expression': "namespaceObject.metadata.name == 'marked'", 'message': 'wrong namespace'},
-    ], warned=['spec.validations[0].messageExpression'])  # fmt: skip
+    await enforce(
+        api,
+        [
+            {
+                'expression': 'object.spec.replicas > 1',
+                'messageExpression': "'wants more, got ' + object.spec.replicas",
+            },
+            {'expression': "namespaceObject.metadata.name == 'marked'", 'message': 'wrong namespace'},
+        ],
+        warned=['spec.validations[0].messageExpression'],
+    )
     refused = await deploy(api, 'one', 1)
     assert refused.status == 422
     assert 'failed expression: object.spec.replicas > 1' in refused.json['message']  # a string plus a number fails
@@ -97,16 +104,23 @@ async def test_a_policy_annotates_a_deployment(api):
     assert [m['metadata'].get('annotations') for m in made] == [{'mutated-by': 'admission-policy'}, None]
 
 
-@pytest.mark.parametrize(('plural', 'spec', 'change'), [
-    pytest.param(
-        'mutatingadmissionpolicies', REPLICAS, {'reinvocationPolicy': 'IfNeeded'},
-        marks=conformance('MutatingAdmissionPolicy should support MutatingAdmissionPolicy API operations'),
-    ),
-    pytest.param(
-        'mutatingadmissionpolicybindings', {'policyName': 'p'}, {'policyName': 'new-policy.example.com'},
-        marks=conformance('MutatingAdmissionPolicy should support MutatingAdmissionPolicyBinding API operations'),
-    ),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('plural', 'spec', 'change'),
+    [
+        pytest.param(
+            'mutatingadmissionpolicies',
+            REPLICAS,
+            {'reinvocationPolicy': 'IfNeeded'},
+            marks=conformance('MutatingAdmissionPolicy should support MutatingAdmissionPolicy API operations'),
+        ),
+        pytest.param(
+            'mutatingadmissionpolicybindings',
+            {'policyName': 'p'},
+            {'policyName': 'new-policy.example.com'},
+            marks=conformance('MutatingAdmissionPolicy should support MutatingAdmissionPolicyBinding API operations'),
+        ),
+    ],
+)
 async def test_mutating_policies_and_their_bindings_support_every_verb(api, plural, spec, change):
     assert plural in [entry['name'] for entry in (await api.get(GROUP)).json['resources']]
     await life(api, GROUP.removeprefix('/apis/'), plural, {'spec': spec}, None)

@@ -45,13 +45,22 @@ async def test_the_status_of_a_volume_attachment_can_be_written(api):
     await through_status(api, f'{path}/v', {'attached': True}, annotates=False)
 
 
-VOLUME: Obj = {'spec': {
-    'capacity': {'storage': '2Gi'}, 'accessModes': ['ReadWriteOnce'], 'persistentVolumeReclaimPolicy': 'Retain',
-    'csi': {'driver': 'example.com', 'volumeHandle': 'h'}, 'storageClassName': 'x',
-}}  # fmt: skip
-CLAIM: Obj = {'spec': {
-    'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}, 'storageClassName': 'x',
-}}  # fmt: skip
+VOLUME: Obj = {
+    'spec': {
+        'capacity': {'storage': '2Gi'},
+        'accessModes': ['ReadWriteOnce'],
+        'persistentVolumeReclaimPolicy': 'Retain',
+        'csi': {'driver': 'example.com', 'volumeHandle': 'h'},
+        'storageClassName': 'x',
+    }
+}
+CLAIM: Obj = {
+    'spec': {
+        'accessModes': ['ReadWriteOnce'],
+        'resources': {'requests': {'storage': '1Gi'}},
+        'storageClassName': 'x',
+    }
+}
 
 
 @conformance('PersistentVolumes CSI Conformance should run through the lifecycle of a PV and a PVC')
@@ -75,8 +84,9 @@ async def test_a_pod_may_carry_an_inline_csi_volume(api):
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
     label = {'security.kubernetes.io/csi-ephemeral-volume-profile': 'restricted'}
     spec = {'volumeLifecycleModes': ['Ephemeral'], 'podInfoOnMount': True}
-    await api.post('/apis/storage.k8s.io/v1/csidrivers', {'metadata': {'name': 'd.example.com', 'labels': label},
-                                                          'spec': spec})  # fmt: skip
+    await api.post(
+        '/apis/storage.k8s.io/v1/csidrivers', {'metadata': {'name': 'd.example.com', 'labels': label}, 'spec': spec}
+    )
     volume = {'name': 'v', 'csi': {'driver': 'd.example.com', 'readOnly': True, 'volumeAttributes': {'a': 'b'}}}
     mount = {'name': 'v', 'mountPath': '/mnt'}
     pod = {'spec': {'containers': [{'name': 'c', 'image': 'i', 'volumeMounts': [mount]}], 'volumes': [volume]}}

@@ -23,9 +23,12 @@ from tests.support.wire import awkward_json
 
 API, HOOK, USER = '127.9.0.1', '127.9.0.2', '127.9.0.3'
 HOOKS = replace(
-    CONFIGMAPS, group='admissionregistration.k8s.io', plural='validatingwebhookconfigurations',
-    kind='ValidatingWebhookConfiguration', namespaced=False,
-)  # fmt: skip
+    CONFIGMAPS,
+    group='admissionregistration.k8s.io',
+    plural='validatingwebhookconfigurations',
+    kind='ValidatingWebhookConfiguration',
+    namespaced=False,
+)
 
 
 @pytest.fixture
@@ -33,9 +36,14 @@ def config(authority, tmp_path) -> ApiConfig:
     (tmp_path / 'tokens').write_text('t,admin,1,"system:masters"\n')
     cert, key = authority.issue('server', 'kubernetes')
     return ApiConfig(
-        listen=f'{API}:6443', advertise='127.9.0.9:443', tls_cert=cert, tls_key=key, storage='memory://',
-        client_ca=authority.directory / 'ca.crt', token_auth_file=tmp_path / 'tokens',
-    )  # fmt: skip
+        listen=f'{API}:6443',
+        advertise='127.9.0.9:443',
+        tls_cert=cert,
+        tls_key=key,
+        storage='memory://',
+        client_ca=authority.directory / 'ca.crt',
+        token_auth_file=tmp_path / 'tokens',
+    )
 
 
 @pytest.fixture
@@ -55,10 +63,12 @@ async def test_client_server_and_webhook_talk_over_a_substituted_network(config,
     webhook = web.Application()
     webhook.router.add_post('/', deny)
     hook = {
-        'name': 'a.b.test', 'clientConfig': {'url': f'https://{HOOK}/'}, 'sideEffects': 'None',
+        'name': 'a.b.test',
+        'clientConfig': {'url': f'https://{HOOK}/'},
+        'sideEffects': 'None',
         'admissionReviewVersions': ['v1'],
         'rules': [{'operations': ['DELETE'], 'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['configmaps']}],
-    }  # fmt: skip
+    }
     ready = asyncio.Event()
     client = Client(ClientConfig((f'https://{API}:6443',), token='t', insecure=True), on(USER), user_agent='test')
     async with asyncio.TaskGroup() as group, serving(on(HOOK).net, webhook, f'{HOOK}:443'), client:

@@ -160,8 +160,12 @@ async def test_a_silent_node_becomes_unknown_and_its_pods_are_evicted(admin, con
 
 def hand_written(name: str) -> dict:
     subsets = [{'addresses': [{'ip': '10.1.2.3'}], 'ports': [{'port': 5432}]}]
-    return {'apiVersion': 'v1', 'kind': 'Endpoints', 'metadata': {'name': name, 'namespace': 'default'},
-            'subsets': subsets}  # fmt: skip
+    return {
+        'apiVersion': 'v1',
+        'kind': 'Endpoints',
+        'metadata': {'name': name, 'namespace': 'default'},
+        'subsets': subsets,
+    }
 
 
 async def test_endpoints_without_a_service_stay_and_those_of_a_deleted_service_go(admin, controllers, until):
@@ -170,8 +174,12 @@ async def test_endpoints_without_a_service_stay_and_those_of_a_deleted_service_g
     runner = await controllers('endpoints')
     await admin.create(ENDPOINTS, hand_written('early'))
     await admin.create(ENDPOINTS, hand_written('served'))
-    service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 'served', 'namespace': 'default'},
-               'spec': {'ports': [{'port': 5432}]}}  # fmt: skip
+    service = {
+        'apiVersion': 'v1',
+        'kind': 'Service',
+        'metadata': {'name': 'served', 'namespace': 'default'},
+        'spec': {'ports': [{'port': 5432}]},
+    }
     await admin.create(SERVICES, service)
     await until(lambda: sum('default/served' in informer.store for informer in runner._informers) == 2)
     await admin.delete(SERVICES, 'served', 'default')
@@ -210,9 +218,10 @@ async def test_endpoints_follow_readiness(admin, agent, controllers, until):
 
     async def slices() -> list[dict]:
         return [
-            s for s in (await admin.list(ENDPOINTSLICES, 'default')).items
+            s
+            for s in (await admin.list(ENDPOINTSLICES, 'default')).items
             if s['metadata'].get('labels', {}).get('kubernetes.io/service-name') == 'web'
-        ]  # fmt: skip
+        ]
 
     async def moved() -> bool:
         subset = (await admin.get(ENDPOINTS, 'web', 'default'))['subsets'][0]

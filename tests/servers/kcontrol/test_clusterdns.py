@@ -31,8 +31,9 @@ async def test_the_dns_service_is_created_once_a_node_has_a_name_server_and_retu
     assert service['spec']['clusterIP'] == ADDRESS
     assert service['metadata']['labels']['k8s-app'] == DNS
     assert [(p['name'], p['port'], p['protocol']) for p in service['spec']['ports']] == [
-        ('dns', 53, 'UDP'), ('dns-tcp', 53, 'TCP'),
-    ]  # fmt: skip
+        ('dns', 53, 'UDP'),
+        ('dns-tcp', 53, 'TCP'),
+    ]
 
     async def sliced() -> bool:
         selector = f'kubernetes.io/service-name={DNS}'

@@ -68,9 +68,11 @@ def test_the_metrics_count_what_the_controllers_did():
         metrics = (await plane.controllers()).metrics
         claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
         volume = {
-            'capacity': {'storage': '1Gi'}, 'accessModes': ['ReadWriteOnce'], 'storageClassName': 'fast',
+            'capacity': {'storage': '1Gi'},
+            'accessModes': ['ReadWriteOnce'],
+            'storageClassName': 'fast',
             'hostPath': {'path': '/x'},
-        }  # fmt: skip
+        }
         default = {'annotations': {'storageclass.kubernetes.io/is-default-class': 'true'}}
         job = {'template': {'spec': {'restartPolicy': 'Never', 'containers': CONTAINERS}}}
         for resource, name, body in (

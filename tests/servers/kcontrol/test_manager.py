@@ -25,10 +25,16 @@ def kubeconfig(plane, tmp_path):
     def write(user: str):
         config, path = plane.client('unused', user=user).config, tmp_path / user
         cluster = {'server': config.servers[0], 'certificate-authority-data': base64.b64encode(config.ca_data).decode()}
-        path.write_text(yaml.safe_dump({
-            'clusters': [{'name': 'k', 'cluster': cluster}], 'users': [{'name': 'u', 'user': {'token': config.token}}],
-            'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}], 'current-context': 'k',
-        }))  # fmt: skip
+        path.write_text(
+            yaml.safe_dump(
+                {
+                    'clusters': [{'name': 'k', 'cluster': cluster}],
+                    'users': [{'name': 'u', 'user': {'token': config.token}}],
+                    'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}],
+                    'current-context': 'k',
+                }
+            )
+        )
         return path
 
     return write

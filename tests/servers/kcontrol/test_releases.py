@@ -143,9 +143,11 @@ async def test_an_autoscaler_scales_to_zero_and_back_but_leaves_a_target_that_a_
         source = {'metric': {'name': 'queue'}, 'target': {'type': 'AverageValue', 'averageValue': '10'}}
         spec = {
             'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web'},
-            'minReplicas': 0, 'maxReplicas': 5, 'metrics': [{'type': 'External', 'external': source}],
+            'minReplicas': 0,
+            'maxReplicas': 5,
+            'metrics': [{'type': 'External', 'external': source}],
             'behavior': {'scaleDown': {'stabilizationWindowSeconds': 0}},
-        }  # fmt: skip
+        }
         await admin.create(
             HORIZONTALPODAUTOSCALERS, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec}
         )

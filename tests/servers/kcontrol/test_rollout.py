@@ -198,8 +198,10 @@ async def test_a_matching_orphan_is_adopted_and_a_relabelled_pod_released(admin,
     }
     await admin.create(PODS, orphan)
     spec = deployment(2)['spec']
-    rs = {'metadata': {'name': 'web', 'namespace': 'default'},
-          'spec': {k: spec[k] for k in ('replicas', 'selector', 'template')}}  # fmt: skip
+    rs = {
+        'metadata': {'name': 'web', 'namespace': 'default'},
+        'spec': {k: spec[k] for k in ('replicas', 'selector', 'template')},
+    }
     await admin.create(REPLICASETS, rs)
 
     async def adopted() -> bool:

@@ -49,10 +49,16 @@ def test_events_have_upstreams_components_reasons_and_words():
             (PODDISRUPTIONBUDGETS, 'none', {'minAvailable': 1, 'selector': {'matchLabels': {'app': 'nobody'}}}),
             (DEPLOYMENTS, 'web', workload('web', replicas=1)),
             (HORIZONTALPODAUTOSCALERS, 'web', {'scaleTargetRef': target, 'minReplicas': 1, 'maxReplicas': 2}),
-            (CRONJOBS, 'tick', {
-                'schedule': '* * * * *', 'successfulJobsHistoryLimit': 1, 'jobTemplate': {'spec': job},
-            }),
-        ):  # fmt: skip
+            (
+                CRONJOBS,
+                'tick',
+                {
+                    'schedule': '* * * * *',
+                    'successfulJobsHistoryLimit': 1,
+                    'jobTemplate': {'spec': job},
+                },
+            ),
+        ):
             await plane.admin.create(resource, {'metadata': {'name': name, 'namespace': 'default'}, 'spec': spec})
         await asyncio.sleep(60)
         await plane.admin.patch(STATEFULSETS, 'db', {'spec': {'replicas': 1}}, 'default')

@@ -73,37 +73,75 @@ def everything() -> list[tuple[Resource, dict]]:
         (NAMESPACES, {'metadata': {'name': 'team'}}),
         (STORAGECLASSES, {'metadata': {'name': 'none'}, 'provisioner': 'kubernetes.io/no-provisioner'}),
         *((PERSISTENTVOLUMES, volume(f'v{n}')) for n in range(4)),
-        (CLUSTERROLES, {
-            'metadata': {'name': 'sum'}, 'rules': [],
-            'aggregationRule': {'clusterRoleSelectors': [{'matchLabels': {'part': 'yes'}}]},
-        }),
-        (CLUSTERROLES, {
-            'metadata': {'name': 'part', 'labels': {'part': 'yes'}},
-            'rules': [{'apiGroups': [''], 'resources': ['pods'], 'verbs': ['get']}],
-        }),
-        (CERTIFICATESIGNINGREQUESTS, {'metadata': {'name': 'ask'}, 'spec': {
-            'request': signing_request(), 'usages': ['client auth'],
-            'signerName': 'kubernetes.io/kube-apiserver-client',
-        }}),
-        (SECRETS, {
-            'metadata': {'name': 'bootstrap-token-abcdef', 'namespace': 'kube-system'},
-            'type': 'bootstrap.kubernetes.io/token',
-            'stringData': {
-                'token-id': 'abcdef', 'token-secret': f'{MARK}abcdef', 'usage-bootstrap-signing': 'true',
+        (
+            CLUSTERROLES,
+            {
+                'metadata': {'name': 'sum'},
+                'rules': [],
+                'aggregationRule': {'clusterRoleSelectors': [{'matchLabels': {'part': 'yes'}}]},
             },
-        }),
+        ),
+        (
+            CLUSTERROLES,
+            {
+                'metadata': {'name': 'part', 'labels': {'part': 'yes'}},
+                'rules': [{'apiGroups': [''], 'resources': ['pods'], 'verbs': ['get']}],
+            },
+        ),
+        (
+            CERTIFICATESIGNINGREQUESTS,
+            {
+                'metadata': {'name': 'ask'},
+                'spec': {
+                    'request': signing_request(),
+                    'usages': ['client auth'],
+                    'signerName': 'kubernetes.io/kube-apiserver-client',
+                },
+            },
+        ),
+        (
+            SECRETS,
+            {
+                'metadata': {'name': 'bootstrap-token-abcdef', 'namespace': 'kube-system'},
+                'type': 'bootstrap.kubernetes.io/token',
+                'stringData': {
+                    'token-id': 'abcdef',
+                    'token-secret': f'{MARK}abcdef',
+                    'usage-bootstrap-signing': 'true',
+                },
+            },
+        ),
         (CONFIGMAPS, {'metadata': {'name': 'cluster-info', 'namespace': 'kube-public'}, 'data': {'kubeconfig': 'x'}}),
-    ]  # fmt: skip
+    ]
     inside = [
         (DEPLOYMENTS, 'web', {'spec': workload('web', replicas=2)}),
         (REPLICASETS, 'rs', {'spec': workload('rs', replicas=2)}),
-        (REPLICATIONCONTROLLERS, 'rc', {'spec': {
-            'replicas': 2, 'selector': {'app': 'rc'}, 'template': template('rc'),
-        }}),
+        (
+            REPLICATIONCONTROLLERS,
+            'rc',
+            {
+                'spec': {
+                    'replicas': 2,
+                    'selector': {'app': 'rc'},
+                    'template': template('rc'),
+                }
+            },
+        ),
         (DAEMONSETS, 'ds', {'spec': workload('ds')}),
-        (STATEFULSETS, 'db', {'spec': workload('db', replicas=2, serviceName='web', volumeClaimTemplates=[
-            {'metadata': {'name': 'data'}, 'spec': CLAIM},
-        ])}),
+        (
+            STATEFULSETS,
+            'db',
+            {
+                'spec': workload(
+                    'db',
+                    replicas=2,
+                    serviceName='web',
+                    volumeClaimTemplates=[
+                        {'metadata': {'name': 'data'}, 'spec': CLAIM},
+                    ],
+                )
+            },
+        ),
         (JOBS, 'once', {'spec': {**job, 'completions': 2}}),
         (JOBS, 'brief', {'spec': {**job, 'ttlSecondsAfterFinished': 60}}),
         (JOBS, 'for-ever', {'spec': job}),
@@ -113,17 +151,31 @@ def everything() -> list[tuple[Resource, dict]]:
         (ENDPOINTS, 'foreign', {'subsets': subsets}),
         (PODDISRUPTIONBUDGETS, 'web', {'spec': {'minAvailable': 1, 'selector': {'matchLabels': {'app': 'web'}}}}),
         (RESOURCEQUOTAS, 'all', {'spec': {'hard': {'pods': '50', 'requests.cpu': '50'}}}),
-        (HORIZONTALPODAUTOSCALERS, 'web', {'spec': {
-            'scaleTargetRef': target, 'minReplicas': 2, 'maxReplicas': 4,
-            'metrics': [{'type': 'Resource', 'resource': {
-                'name': 'cpu', 'target': {'type': 'Utilization', 'averageUtilization': 100},
-            }}],
-        }}),
+        (
+            HORIZONTALPODAUTOSCALERS,
+            'web',
+            {
+                'spec': {
+                    'scaleTargetRef': target,
+                    'minReplicas': 2,
+                    'maxReplicas': 4,
+                    'metrics': [
+                        {
+                            'type': 'Resource',
+                            'resource': {
+                                'name': 'cpu',
+                                'target': {'type': 'Utilization', 'averageUtilization': 100},
+                            },
+                        }
+                    ],
+                }
+            },
+        ),
         (PERSISTENTVOLUMECLAIMS, 'mine', {'spec': CLAIM}),
         (PODS, 'with-own', {'spec': {'containers': CONTAINERS, 'volumes': [ephemeral]}}),
         (SECRETS, 'legacy', {'type': 'kubernetes.io/service-account-token'}),
         (CONFIGMAPS, 'left', {}),
-    ]  # fmt: skip
+    ]
     more = {
         'legacy': {'annotations': {'kubernetes.io/service-account.name': 'default'}},
         'left': {'ownerReferences': [{'apiVersion': 'v1', 'kind': 'Pod', 'name': 'gone', 'uid': 'gone'}]},

@@ -46,8 +46,12 @@ VOLUMES = (
 
 
 def volume(name: str, size: str, **spec) -> dict:
-    base = {'capacity': {'storage': size}, 'accessModes': ['ReadWriteOnce'], 'storageClassName': 'manual',
-            'persistentVolumeReclaimPolicy': 'Retain'}  # fmt: skip
+    base = {
+        'capacity': {'storage': size},
+        'accessModes': ['ReadWriteOnce'],
+        'storageClassName': 'manual',
+        'persistentVolumeReclaimPolicy': 'Retain',
+    }
     source = {} if 'csi' in spec else {'hostPath': {'path': '/x'}}
     return {'metadata': {'name': name}, 'spec': {**base, **source, **spec}}
 
@@ -133,9 +137,10 @@ async def test_a_local_volume_of_a_node_is_bound_before_the_pod_that_waits_for_i
     await controllers(*VOLUMES)
     background(run_scheduler(plane.client('scheduler', user=SCHEDULER), plane.env))
     local = {
-        'metadata': {'name': 'local'}, 'provisioner': 'kubernetes.io/no-provisioner',
+        'metadata': {'name': 'local'},
+        'provisioner': 'kubernetes.io/no-provisioner',
         'volumeBindingMode': 'WaitForFirstConsumer',
-    }  # fmt: skip
+    }
     await admin.create(STORAGECLASSES, local)
     for name in ('n1', 'n2'):
         await admin.create(NODES, {'metadata': {'name': name, 'labels': {'kubernetes.io/hostname': name}}})
@@ -324,8 +329,12 @@ async def test_bootstrap_tokens_sign_cluster_info_and_expire(admin, controllers,
     info = {'metadata': {'name': 'cluster-info', 'namespace': 'kube-public'}, 'data': {'kubeconfig': 'content'}}
     await admin.create(CONFIGMAPS, info)
     for number, left_s in (('aaaaaa', 3600), ('bbbbbb', -1)):
-        data = {'token-id': number, 'token-secret': f'{MARK}000000', 'usage-bootstrap-signing': 'true',
-                'expiration': format_time(admin.env.clock.wall() + timedelta(seconds=left_s))}  # fmt: skip
+        data = {
+            'token-id': number,
+            'token-secret': f'{MARK}000000',
+            'usage-bootstrap-signing': 'true',
+            'expiration': format_time(admin.env.clock.wall() + timedelta(seconds=left_s)),
+        }
         meta = {'name': f'bootstrap-token-{number}', 'namespace': 'kube-system'}
         await admin.create(SECRETS, {'metadata': meta, 'type': 'bootstrap.kubernetes.io/token', 'stringData': data})
 

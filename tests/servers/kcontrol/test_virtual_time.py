@@ -262,9 +262,11 @@ def test_a_daily_job_in_berlin_runs_on_time_across_both_daylight_saving_changes(
         plane.env.clock.set(start)
         await plane.controllers('cronjob')
         spec = {
-            'schedule': '30 2 * * *', 'timeZone': 'Europe/Berlin', 'concurrencyPolicy': 'Allow',
+            'schedule': '30 2 * * *',
+            'timeZone': 'Europe/Berlin',
+            'concurrencyPolicy': 'Allow',
             'jobTemplate': {'spec': job('x')['spec']},
-        }  # fmt: skip
+        }
         await plane.admin.create(CRONJOBS, {'metadata': {'name': 'night', 'namespace': 'default'}, 'spec': spec})
         await asyncio.sleep(27 * 3600)
         jobs = (await plane.admin.list(JOBS, 'default')).items
@@ -332,8 +334,13 @@ def test_the_disruption_condition_of_an_eviction_that_never_happens_is_reset_aft
             'spec': {'containers': [{'name': 'c', 'image': 'x'}]},
         }
         await plane.admin.create(PODS, body)
-        said = {'type': 'DisruptionTarget', 'status': 'True', 'reason': 'EvictionByEvictionAPI', 'message': 'x',
-                'lastTransitionTime': format_time(plane.env.clock.wall())}  # fmt: skip
+        said = {
+            'type': 'DisruptionTarget',
+            'status': 'True',
+            'reason': 'EvictionByEvictionAPI',
+            'message': 'x',
+            'lastTransitionTime': format_time(plane.env.clock.wall()),
+        }
         began = plane.now_s()
         await plane.admin.patch(PODS, 'p', {'status': {'conditions': [said]}}, 'default', subresource='status')
 
@@ -357,8 +364,10 @@ def test_a_volume_is_detached_once_it_is_unmounted_or_its_node_has_not_answered_
             spec = {'capacity': {'storage': '1Gi'}, 'accessModes': ['ReadWriteOnce'], 'csi': csi}
             await plane.admin.create(PERSISTENTVOLUMES, {'metadata': {'name': name}, 'spec': spec})
             asked = {
-                'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}, 'volumeName': name,
-            }  # fmt: skip
+                'accessModes': ['ReadWriteOnce'],
+                'resources': {'requests': {'storage': '1Gi'}},
+                'volumeName': name,
+            }
             meta = {'name': name, 'namespace': 'default'}
             await plane.admin.create(PERSISTENTVOLUMECLAIMS, {'metadata': meta, 'spec': asked})
             used = [{'name': 'v', 'persistentVolumeClaim': {'claimName': name}}]
@@ -465,9 +474,11 @@ def test_a_weekly_night_job_in_berlin_follows_daylight_saving_changes_for_a_year
 
         plane.start(finish())
         spec = {
-            'schedule': '30 2 * * 0', 'timeZone': 'Europe/Berlin', 'concurrencyPolicy': 'Forbid',
+            'schedule': '30 2 * * 0',
+            'timeZone': 'Europe/Berlin',
+            'concurrencyPolicy': 'Forbid',
             'jobTemplate': {'spec': job('x')['spec']},
-        }  # fmt: skip
+        }
         await plane.admin.create(CRONJOBS, {'metadata': {'name': 'night', 'namespace': 'default'}, 'spec': spec})
         await asyncio.sleep(YEAR_S)
         local = [t.astimezone(ZoneInfo('Europe/Berlin')) for t in due]

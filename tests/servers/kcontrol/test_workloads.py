@@ -23,8 +23,12 @@ def template(image: str = 'one') -> dict:
 
 def workload(kind: str, **spec) -> dict:
     base = {'selector': {'matchLabels': {'app': 'web'}}, 'template': template()}
-    return {'apiVersion': 'apps/v1', 'kind': kind, 'metadata': {'name': 'web', 'namespace': 'default'},
-            'spec': {**base, **spec}}  # fmt: skip
+    return {
+        'apiVersion': 'apps/v1',
+        'kind': kind,
+        'metadata': {'name': 'web', 'namespace': 'default'},
+        'spec': {**base, **spec},
+    }
 
 
 @pytest.fixture
@@ -74,13 +78,22 @@ async def test_a_daemon_set_runs_on_every_fit_node_and_rolls_to_a_new_template(a
 
 async def test_a_stateful_set_keeps_order_names_and_claims(admin, agent, controllers, until, pods):
     await controllers('statefulset', 'gc', 'pvcprotection')
-    claim = {'metadata': {'name': 'data'}, 'spec': {
-        'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}}  # fmt: skip
+    claim = {
+        'metadata': {'name': 'data'},
+        'spec': {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}},
+    }
     policy = {'whenDeleted': 'Delete', 'whenScaled': 'Delete'}
-    await admin.create(STATEFULSETS, workload(
-        'StatefulSet', replicas=3, serviceName='web', volumeClaimTemplates=[claim],
-        persistentVolumeClaimRetentionPolicy=policy, revisionHistoryLimit=1,
-    ))  # fmt: skip
+    await admin.create(
+        STATEFULSETS,
+        workload(
+            'StatefulSet',
+            replicas=3,
+            serviceName='web',
+            volumeClaimTemplates=[claim],
+            persistentVolumeClaimRetentionPolicy=policy,
+            revisionHistoryLimit=1,
+        ),
+    )
 
     def names(*wanted: str):
         async def ask() -> bool:
@@ -124,8 +137,13 @@ async def test_a_stateful_set_keeps_order_names_and_claims(admin, agent, control
 
 async def test_a_cron_job_starts_its_job_and_remembers_it(admin, controllers, until):
     await controllers('cronjob')
-    spec = {'schedule': '@every 1s', 'concurrencyPolicy': 'Forbid', 'jobTemplate': {'spec': {
-        'template': {'spec': {'restartPolicy': 'Never', 'containers': [{'name': 'c', 'image': 'x'}]}}}}}  # fmt: skip
+    spec = {
+        'schedule': '@every 1s',
+        'concurrencyPolicy': 'Forbid',
+        'jobTemplate': {
+            'spec': {'template': {'spec': {'restartPolicy': 'Never', 'containers': [{'name': 'c', 'image': 'x'}]}}}
+        },
+    }
     await admin.create(CRONJOBS, {'metadata': {'name': 'tick', 'namespace': 'default'}, 'spec': spec})
 
     async def active():
@@ -161,15 +179,20 @@ async def test_a_budget_follows_its_pods_and_an_eviction_uses_it_up(admin, agent
     assert (status['expectedPods'], status['desiredHealthy'], status['currentHealthy']) == (3, 2, 3)
     agent.ready = False
     victim = (await pods())[0]
-    eviction = {'apiVersion': 'policy/v1', 'kind': 'Eviction',
-                'metadata': {'name': name_of(victim), 'namespace': 'default'}}  # fmt: skip
+    eviction = {
+        'apiVersion': 'policy/v1',
+        'kind': 'Eviction',
+        'metadata': {'name': name_of(victim), 'namespace': 'default'},
+    }
     await admin.create(PODS, eviction, subresource='eviction')
 
     async def spent() -> bool:
         b = await admin.get(PODDISRUPTIONBUDGETS, 'b', 'default')
-        return b['status']['disruptionsAllowed'] == 0 and b['status']['currentHealthy'] == 2 and condition_is(
-            b, 'DisruptionAllowed', 'False'
-        )  # fmt: skip
+        return (
+            b['status']['disruptionsAllowed'] == 0
+            and b['status']['currentHealthy'] == 2
+            and condition_is(b, 'DisruptionAllowed', 'False')
+        )
 
     await until(spent)
     assert get_condition(await admin.get(PODDISRUPTIONBUDGETS, 'b', 'default'), 'DisruptionAllowed')['reason'] == (

@@ -40,9 +40,12 @@ async def test_a_wrong_clock_neither_deletes_jobs_and_tokens_at_once_nor_keeps_t
     async with Cluster(nodes=1) as cluster:
         expiration = base64.b64encode(format_time(cluster.clock.now() + timedelta(seconds=600)).encode()).decode()
         token = obj(
-            'Secret', 'token', metadata={'namespace': 'kube-system', 'labels': {'mine': ''}},
-            type='bootstrap.kubernetes.io/token', data={'expiration': expiration},
-        )  # fmt: skip
+            'Secret',
+            'token',
+            metadata={'namespace': 'kube-system', 'labels': {'mine': ''}},
+            type='bootstrap.kubernetes.io/token',
+            data={'expiration': expiration},
+        )
         await cluster.apply(job('before'), token)
         await cluster.clock.advance(30)
         await start_manager(cluster, error_s)

@@ -173,9 +173,16 @@ def test_a_request_needs_the_host_names_of_listener_and_route(lab: Lab):
     route(lab, rule('c'), name='narrow', hostnames=['p.q.y.test', 'z.test'])
     assert route(lab, rule('c'), hostnames=['y.test']) == [{'Accepted': 'NoMatchingListenerHostname'}]
     expected = {
-        'one.x.test:1234/a': 'a', 'one.x.test/b': 404, 'two.x.test/a': 'b', 'p.q.x.test/': 'b', 'x.test/': 404,
-        'p.q.y.test/': 'c', 'q.y.test/': 404, 'y.test/': 404, 'z.test/': 404,
-    }  # fmt: skip
+        'one.x.test:1234/a': 'a',
+        'one.x.test/b': 404,
+        'two.x.test/a': 'b',
+        'p.q.x.test/': 'b',
+        'x.test/': 404,
+        'p.q.y.test/': 'c',
+        'q.y.test/': 404,
+        'y.test/': 404,
+        'z.test/': 404,
+    }
     assert {url: get(url).outcome for url in expected} == expected
 
 

@@ -99,9 +99,10 @@ def test_allowed_external_names_work_but_not_for_the_machines_own_loopback(lab: 
     lab.put(NAMESPACES, 'allowed', annotations={'kubeling.dev/ingress-external-names': 'true'})
     with socket.create_server(('127.0.0.1', 0)) as private:
         for name, port, expected in (
-            (PODS, lab.ports['a'], 'a'), ('b.other.svc.cluster.local', 80, 'b'),
+            (PODS, lab.ports['a'], 'a'),
+            ('b.other.svc.cluster.local', 80, 'b'),
             ('localhost', private.getsockname()[1], 502),
-        ):  # fmt: skip
+        ):
             lab.put(SERVICES, 'allowed/outside', {'type': 'ExternalName', 'externalName': name})
             lab.ingress(name='allowed/front', defaultBackend=to('outside', port))
             assert fetch().outcome == expected

@@ -117,12 +117,15 @@ def test_every_framing_of_a_response_keeps_the_client_connection_usable(lab: Lab
         for method, response, status, body in (
             ('GET', OK + b'\r\nuntil close', 200, b'until close'),
             ('GET', b'HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\n' + DONE, 200, b'ok'),
-            ('HEAD', DONE, 200, b''), ('HEAD', OK + CHUNKED + b'\r\n', 200, b''),
+            ('HEAD', DONE, 200, b''),
+            ('HEAD', OK + CHUNKED + b'\r\n', 200, b''),
             ('GET', b'HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n', 304, b''),
-            ('GET', b'HTTP/1.1 204 No Content\r\n\r\n', 204, b''), ('GET', DONE + DONE, 200, b'ok'),
-            ('GET', b'SSH-2.0\r\n', 502, None), ('GET', OK + CHUNKED + b'Content-Length: 1\r\n\r\n', 502, None),
+            ('GET', b'HTTP/1.1 204 No Content\r\n\r\n', 204, b''),
+            ('GET', DONE + DONE, 200, b'ok'),
+            ('GET', b'SSH-2.0\r\n', 502, None),
+            ('GET', OK + CHUNKED + b'Content-Length: 1\r\n\r\n', 502, None),
             ('GET', b'HTTP/1.1 101 x\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n', 502, None),
-        ):  # fmt: skip
+        ):
             client.sendall(GET.replace(b'GET', method.encode()) + b'\r\n')
             with raw() as backend:
                 read(backend)

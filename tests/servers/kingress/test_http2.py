@@ -63,11 +63,18 @@ def test_a_browser_gets_http2_in_front_of_an_http1_backend(lab: Lab):
 def test_nothing_is_smuggled_through_the_downgrade_to_http1(lab: Lab):
     lab.ingress('/ a')
     for headers, body in (
-        ({'content-length': '0'}, b'GET / HTTP/1.1\r\n\r\n'), ({'content-length': '9'}, b''), ({'x y': 'z'}, b''),
-        ({'content-length': '+1'}, b'x'), ({'transfer-encoding': 'chunked'}, b'0\r\n\r\n'), ({'x': 'y\r\nz: 1'}, b''),
-        ({':path': '/ HTTP/1.1'}, b''), ({':method': 'GET /x'}, b''), ({'host': 'other'}, b''),
-        ({'x': ' y'}, b''), ({':authority': ''}, b''),
-    ):  # fmt: skip
+        ({'content-length': '0'}, b'GET / HTTP/1.1\r\n\r\n'),
+        ({'content-length': '9'}, b''),
+        ({'x y': 'z'}, b''),
+        ({'content-length': '+1'}, b'x'),
+        ({'transfer-encoding': 'chunked'}, b'0\r\n\r\n'),
+        ({'x': 'y\r\nz: 1'}, b''),
+        ({':path': '/ HTTP/1.1'}, b''),
+        ({':method': 'GET /x'}, b''),
+        ({'host': 'other'}, b''),
+        ({'x': ' y'}, b''),
+        ({':authority': ''}, b''),
+    ):
         with connect() as sock:
             client = Frames(sock)
             client.h2.send_headers(1, [*(HEAD | headers).items()], end_stream=not body)
@@ -190,10 +197,17 @@ def test_nothing_is_smuggled_in_the_response_of_an_http2_backend(lab: Lab, raw):
     with connect() as client:
         backend = None
         for headers, status in (
-            ({'content-length': '2'}, 200), ({'content-length': '1'}, 502), ({'content-length': '3'}, 502),
-            ({'content-length': '+2'}, 502), ({'x': 'y\r\nz: 1'}, 502), ({'transfer-encoding': 'chunked'}, 502),
-            ({':status': '2000'}, 502), ({':status': '204'}, 502), ({':path': '/'}, 502), ({}, 200),
-        ):  # fmt: skip
+            ({'content-length': '2'}, 200),
+            ({'content-length': '1'}, 502),
+            ({'content-length': '3'}, 502),
+            ({'content-length': '+2'}, 502),
+            ({'x': 'y\r\nz: 1'}, 502),
+            ({'transfer-encoding': 'chunked'}, 502),
+            ({':status': '2000'}, 502),
+            ({':status': '204'}, 502),
+            ({':path': '/'}, 502),
+            ({}, 200),
+        ):
             client.sendall(b'POST / HTTP/1.1\r\nHost: x\r\n\r\n')
             backend = backend or Frames(raw(), client=False)
             number = backend.next(events.StreamEnded).stream_id

@@ -27,15 +27,36 @@ def outcomes(expected: dict) -> dict:
 @feature('Path rules')
 def test_exact_paths_win_and_then_the_longest_prefix_of_whole_segments(lab: Lab):
     lab.ingress(
-        'exact/one a Exact', 'exact/dir/ b Exact', 'prefix/one a', 'prefix/one/two b', 'prefix/dir/ c',
-        'mixed/one a', 'mixed/one b Exact', 'loose/one a ImplementationSpecific',
-    )  # fmt: skip
+        'exact/one a Exact',
+        'exact/dir/ b Exact',
+        'prefix/one a',
+        'prefix/one/two b',
+        'prefix/dir/ c',
+        'mixed/one a',
+        'mixed/one b Exact',
+        'loose/one a ImplementationSpecific',
+    )
     expected = {
-        'exact/one': 'a', 'exact/one?x': 'a', 'exact/one/': 404, 'exact/ONE': 404, 'exact/dir': 404, 'exact/dir/': 'b',
-        'prefix/one': 'a', 'prefix/one/': 'a', 'prefix/ONE': 404, 'prefix/onetwo': 404, 'prefix/one/two': 'b',
-        'prefix/one/two/x': 'b', 'prefix/one/twofold': 'a', 'prefix/dir': 'c', 'prefix/dir/': 'c', 'prefix/': 404,
-        'mixed/one': 'b', 'mixed/one/': 'a', 'loose/onetwo': 'a',
-    }  # fmt: skip
+        'exact/one': 'a',
+        'exact/one?x': 'a',
+        'exact/one/': 404,
+        'exact/ONE': 404,
+        'exact/dir': 404,
+        'exact/dir/': 'b',
+        'prefix/one': 'a',
+        'prefix/one/': 'a',
+        'prefix/ONE': 404,
+        'prefix/onetwo': 404,
+        'prefix/one/two': 'b',
+        'prefix/one/two/x': 'b',
+        'prefix/one/twofold': 'a',
+        'prefix/dir': 'c',
+        'prefix/dir/': 'c',
+        'prefix/': 404,
+        'mixed/one': 'b',
+        'mixed/one/': 'a',
+        'loose/onetwo': 'a',
+    }
     assert outcomes(expected) == expected
 
 
@@ -44,9 +65,13 @@ def test_a_wildcard_stands_for_one_label_and_tls_is_optional(lab: Lab):
     trust = lab.certificate('shop', 'shop.x.test')
     lab.ingress('*.x.test/ a', 'shop.x.test/ b', '/all c', tls=[{'hosts': ['shop.x.test'], 'secretName': 'shop'}])
     expected = {
-        'shop.x.test/': 'b', 'SHOP.x.test.:80/': 'b', 'blog.x.test/': 'a', 'deep.blog.x.test/': 404, 'x.test/': 404,
+        'shop.x.test/': 'b',
+        'SHOP.x.test.:80/': 'b',
+        'blog.x.test/': 'a',
+        'deep.blog.x.test/': 404,
+        'x.test/': 404,
         'y.test/all': 'c',
-    }  # fmt: skip
+    }
     assert outcomes(expected) == expected
     seen = fetch('shop.x.test/', tls='shop.x.test', trust=trust).seen
     assert (seen['backend'], seen['host'], seen['x-forwarded-proto']) == ('b', 'shop.x.test', 'https')
@@ -176,20 +201,29 @@ def test_a_client_cannot_forge_or_remove_forwarding_headers(lab: Lab):
     seen = fetch('site:81/', forged, source=PODS).seen
     assert seen['client'] == INGRESS_CLIENT
     assert {key: value for key, value in seen.items() if key.startswith('x')} == {
-        'x-forwarded-for': PODS, 'x-real-ip': PODS, 'x-forwarded-host': 'site:81', 'x-forwarded-proto': 'http',
-        'x-forwarded-port': str(HTTP), 'x-forwarded-scheme': 'http', 'x-scheme': 'http', 'x-request-id': 'mine',
-    }  # fmt: skip
+        'x-forwarded-for': PODS,
+        'x-real-ip': PODS,
+        'x-forwarded-host': 'site:81',
+        'x-forwarded-proto': 'http',
+        'x-forwarded-port': str(HTTP),
+        'x-forwarded-scheme': 'http',
+        'x-scheme': 'http',
+        'x-request-id': 'mine',
+    }
     ids = {fetch('/', headers).seen['x-request-id'] for headers in ({}, {}, {'X-Request-ID': ''})}
     assert [len(bytes.fromhex(one)) for one in ids] == [16] * 3
 
 
 def test_rewrite_target_works_as_in_nginx(lab: Lab):
     for path, template, asked, expected in (
-        ('/app(/|$)(.*)', '/$2', '/App/x/y?q=1', '/x/y?q=1'), ('/app(/|$)(.*)', '/$2', '/app', '/'),
-        ('/app/(.*)', '/$1', '/app/a%20b%0D%0A%3F', '/a%20b%0D%0A%3F'), ('/app', '/', '/app/x', '/'),
-        ('/', '/', '/x/y', '/x/y'), ('/u/(.*)', '/find?id=$1', '/u/1&2?q=1', '/find?id=1%262&q=1'),
+        ('/app(/|$)(.*)', '/$2', '/App/x/y?q=1', '/x/y?q=1'),
+        ('/app(/|$)(.*)', '/$2', '/app', '/'),
+        ('/app/(.*)', '/$1', '/app/a%20b%0D%0A%3F', '/a%20b%0D%0A%3F'),
+        ('/app', '/', '/app/x', '/'),
+        ('/', '/', '/x/y', '/x/y'),
+        ('/u/(.*)', '/find?id=$1', '/u/1&2?q=1', '/find?id=1%262&q=1'),
         ('/files(.*)', '/public/$1', '/filesx', '/public/x'),
-    ):  # fmt: skip
+    ):
         lab.ingress(f'{path} a ImplementationSpecific', nginx={'rewrite-target': template})
         assert fetch(asked).seen['target'] == expected
     assert fetch('/files../private').status == 400
@@ -198,9 +232,10 @@ def test_rewrite_target_works_as_in_nginx(lab: Lab):
 def test_a_rewrite_to_an_absolute_url_is_a_redirect(lab: Lab):
     """The expected values here and in the next test are those of nginx 1.22, except that it leaves `$uri` decoded."""
     for template, expected in (
-        ('https://new.test/$1', 'https://new.test/a%20b?q=1'), ('http://new.test$uri?', 'http://new.test/app/a%20b'),
+        ('https://new.test/$1', 'https://new.test/a%20b?q=1'),
+        ('http://new.test$uri?', 'http://new.test/app/a%20b'),
         ('$scheme://$host/n/$1?a=$1', 'http://h.test/n/a%20b?a=a%20b&q=1'),
-    ):  # fmt: skip
+    ):
         lab.ingress('/app/(.*) a ImplementationSpecific', nginx={'rewrite-target': template})
         found = fetch('H.test:81/app/a%20b?q=1')
         assert (found.status, found.headers['location']) == (302, expected)
@@ -208,9 +243,10 @@ def test_a_rewrite_to_an_absolute_url_is_a_redirect(lab: Lab):
 
 def test_variables_expand_and_values_from_the_client_are_not_expanded_again(lab: Lab):
     notes = {
-        'rewrite-target': '/$host/$arg_x/$http_x_y/${1}?', 'x-forwarded-prefix': '/$1',
+        'rewrite-target': '/$host/$arg_x/$http_x_y/${1}?',
+        'x-forwarded-prefix': '/$1',
         'upstream-vhost': '$service_name.$namespace.svc:$service_port',
-    }  # fmt: skip
+    }
     lab.ingress('/var/(.*) a ImplementationSpecific', nginx=notes)
     seen = fetch('H.test:81/var/a?x=%41%20', {'X-Y': 'a b?'}).seen
     assert (seen['target'], seen['host']) == ('/h.test/%2541%2520/a%20b%3F/a', 'a.default.svc:80')
@@ -229,9 +265,15 @@ def test_on_a_host_with_expressions_all_paths_of_the_namespace_match_as_in_nginx
     lab.ingress('x.test/theirs b', name='other/front')
     lab.ingress('x.test/api a', 'x.test/v1 a Exact', 'x.test/ c', nginx={'use-regex': 'true'})
     expected = {
-        'x.test/Api': 'a', 'x.test/apix': 'a', 'x.test/V1/x': 'a', 'x.test/Admin/x': 'b', 'x.test/admin': 'b',
-        'x.test/only/x': 'c', 'x.test/Theirs': 'c', 'y.test/Admin': 404,
-    }  # fmt: skip
+        'x.test/Api': 'a',
+        'x.test/apix': 'a',
+        'x.test/V1/x': 'a',
+        'x.test/Admin/x': 'b',
+        'x.test/admin': 'b',
+        'x.test/only/x': 'c',
+        'x.test/Theirs': 'c',
+        'y.test/Admin': 404,
+    }
     assert outcomes(expected) == expected
 
 
@@ -302,11 +344,13 @@ def test_access_control_that_cannot_be_applied_blocks_the_ingress(lab: Lab):
     lab.secret('other/users', {'auth': HTPASSWD})
     lab.secret('dear', {'auth': HTPASSWD.replace(b'$04$', b'$31$')})
     for nginx, expected in (
-        ({'whitelist-source-range': f'::1/128, {PODS}'}, ['a', 403]), ({'denylist-source-range': PODS}, [403, 'a']),
-        ({'whitelist-source-range': 'office'}, [503, 503]), ({'auth-url': 'http://auth.test'}, [503, 503]),
+        ({'whitelist-source-range': f'::1/128, {PODS}'}, ['a', 403]),
+        ({'denylist-source-range': PODS}, [403, 'a']),
+        ({'whitelist-source-range': 'office'}, [503, 503]),
+        ({'auth-url': 'http://auth.test'}, [503, 503]),
         ({'auth-type': 'basic', 'auth-secret': 'other/users'}, [503, 503]),
         ({'auth-type': 'basic', 'auth-secret': 'dear'}, [503, 503]),
-    ):  # fmt: skip
+    ):
         lab.ingress('/ a', nginx=nginx)
         assert [fetch(source=PODS).outcome, fetch().outcome] == expected, nginx
 

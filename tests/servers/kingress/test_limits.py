@@ -51,9 +51,10 @@ def test_the_number_of_variables_in_an_annotation_is_limited(lab: Lab):
 
 
 @pytest.mark.parametrize(
-    'change', [(b'\xa0\x03\x02\x01\x02', b'\xa0\x03\x02\x01\x01'), (b'\x82\x06x.test', b'\xa3\x06\x30\x04\x13\x02ab')],
+    'change',
+    [(b'\xa0\x03\x02\x01\x02', b'\xa0\x03\x02\x01\x01'), (b'\x82\x06x.test', b'\xa3\x06\x30\x04\x13\x02ab')],
     ids=['version 2', 'X.400 address'],
-)  # fmt: skip
+)
 def test_a_malformed_certificate_breaks_only_its_listener(lab: Lab, change):
     chain, key = certificates.self_signed('odd', ['x.test'])
     odd = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(chain.decode()).replace(*change)).encode()
@@ -141,8 +142,12 @@ def test_a_change_during_a_plan_is_not_missed(lab: Lab, monkeypatch):
 def test_patterns_beyond_the_limits_of_an_ingress_or_a_namespace_are_refused(lab: Lab):
     lab.ingress('/ a', name='open')
     for number in range(3):
-        lab.put(INGRESSES, f'p{number}', {'rules': rules(*costly('', range(300 * number, 300 * number + 300)))},
-                annotations={NGINX + 'use-regex': 'true'})  # fmt: skip
+        lab.put(
+            INGRESSES,
+            f'p{number}',
+            {'rules': rules(*costly('', range(300 * number, 300 * number + 300)))},
+            annotations={NGINX + 'use-regex': 'true'},
+        )
     lab.ingress(*costly('', range(1000, 1001)), name='other/own', nginx=REGEX)
     assert [fetch(f'/a{n}/x').outcome for n in (0, 299, 300, 610, 1000, 2000)] == ['b', 503, 'b', 503, 'b', 'a']
     assert lab.warned('InvalidPath', 'the Ingress exceeds the limit of 100,000 instructions')

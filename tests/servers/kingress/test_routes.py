@@ -33,25 +33,43 @@ def test_paths_match_by_specificity_not_by_order(lab: Lab, get):
     exact = rule('c', 'path: {type: Exact, value: /p}', 'path: {type: Exact, value: /only}') | {'name': 'named'}
     route(lab, rule('a', '/p/'), rule('b', '/p/q', 'path: {type: RegularExpression, value: "/n/[0-9]+"}'), exact)
     expected = {
-        '/p': 'c', '/p/': 'a', '/p/qr': 'a', '/p/q': 'b', '/p/q/r': 'b', '/pq': 404, '/x/p': 404, '/only': 'c',
-        '/only/': 404, '/Only': 404, '/n/12': 'b', '/n/12x': 404,
-    }  # fmt: skip
+        '/p': 'c',
+        '/p/': 'a',
+        '/p/qr': 'a',
+        '/p/q': 'b',
+        '/p/q/r': 'b',
+        '/pq': 404,
+        '/x/p': 404,
+        '/only': 'c',
+        '/only/': 404,
+        '/Only': 404,
+        '/n/12': 'b',
+        '/n/12x': 404,
+    }
     assert {url: get(url).outcome for url in expected} == expected
 
 
 @covers('HTTPRouteHeaderMatching', 'HTTPRouteMethodMatching', 'HTTPRouteQueryParamMatching')
 def test_path_wins_over_method_over_headers_over_query(lab: Lab, get):
     route(
-        lab, rule('a', f'queryParams: [{RED}]', 'method: PUT'), rule('b', f'headers: [{RED}]', '/long'),
+        lab,
+        rule('a', f'queryParams: [{RED}]', 'method: PUT'),
+        rule('b', f'headers: [{RED}]', '/long'),
         rule('c', f'headers: [{RED}, {BIG}]', f'queryParams: [{RED}, {BIG}]', f'headers: [{RED}]'),
-    )  # fmt: skip
+    )
     red, both = {'COLOUR': 'red'}, {'Colour': 'red', 'Size': 'big'}
     for method, url, headers, expected in (
-        ('GET', '/', {}, 404), ('GET', '/', {'colour': 'RED'}, 404), ('GET', '/?COLOUR=red', {}, 404),
-        ('GET', '/?x&colour=r%65d', {}, 'a'), ('GET', '/?colour=red&size=big', {}, 'c'), ('GET', '/', red, 'b'),
-        ('GET', '/?colour=red&size=big', red, 'b'), ('GET', '/', both, 'c'), ('PUT', '/', both, 'a'),
+        ('GET', '/', {}, 404),
+        ('GET', '/', {'colour': 'RED'}, 404),
+        ('GET', '/?COLOUR=red', {}, 404),
+        ('GET', '/?x&colour=r%65d', {}, 'a'),
+        ('GET', '/?colour=red&size=big', {}, 'c'),
+        ('GET', '/', red, 'b'),
+        ('GET', '/?colour=red&size=big', red, 'b'),
+        ('GET', '/', both, 'c'),
+        ('PUT', '/', both, 'a'),
         ('PUT', '/long', both, 'b'),
-    ):  # fmt: skip
+    ):
         assert get(url, headers, method=method).outcome == expected, (method, url, headers)
 
 
@@ -72,12 +90,16 @@ def test_an_invalid_rule_answers_500_and_spares_the_others(lab: Lab, get):
     grant(lab, 'other/only-a', 'HTTPRoute', 'Service', target={'name': 'a'})
     unsupported = {'PartiallyInvalid': 'UnsupportedValue'}
     for bad, expected in (
-        (to(kind='Bucket'), {'ResolvedRefs': 'InvalidKind'}), (to(name='none'), {'ResolvedRefs': 'BackendNotFound'}),
-        (to(name='b', namespace='other'), {'ResolvedRefs': 'RefNotPermitted'}), ({}, {}), (rule(''), {}),
-        (rule('a', extensionRef='name: auth'), unsupported), (to() | {'filters': [{'type': 'CORS'}]}, unsupported),
+        (to(kind='Bucket'), {'ResolvedRefs': 'InvalidKind'}),
+        (to(name='none'), {'ResolvedRefs': 'BackendNotFound'}),
+        (to(name='b', namespace='other'), {'ResolvedRefs': 'RefNotPermitted'}),
+        ({}, {}),
+        (rule(''), {}),
+        (rule('a', extensionRef='name: auth'), unsupported),
+        (to() | {'filters': [{'type': 'CORS'}]}, unsupported),
         (rule('a', requestHeaderModifier=r'set: [{name: x, value: "y\r\nz: 1"}]'), unsupported),
         (rule('a', requestHeaderModifier='set: [{name: Content-Length, value: "0"}]'), unsupported),
-    ):  # fmt: skip
+    ):
         assert route(lab, bad | {'matches': [{'path': {'value': '/bad'}}]}, to(namespace='other')) == [expected]
         assert (get('/bad').status, get('/').outcome) == (500, 'a')
     assert route(lab, rule('a', 'path: {type: RegularExpression, value: "("}')) == [{'Accepted': 'UnsupportedValue'}]
@@ -132,8 +154,9 @@ def test_rewrites_and_redirects_replace_the_path_or_its_prefix(lab: Lab, get):
     for prefix, kind, new, expected in (
         ('/p/q', 'PrefixMatch', '/n', {'/p/q': '/n', '/p/q/': '/n/', '/p/q/a%2F?x': '/n/a%2F?x', '//%70/q/r': '/n/r'}),
         ('/p/', 'PrefixMatch', '/', {'/p': '/', '/p?x': '/?x', '/p/r': '/r'}),
-        ('/', 'PrefixMatch', '/n/', {'/r': '/n/r'}), ('/p', 'FullPath', '/n', {'/p/r?x': '/n?x'}),
-    ):  # fmt: skip
+        ('/', 'PrefixMatch', '/n/', {'/r': '/n/r'}),
+        ('/p', 'FullPath', '/n', {'/p/r?x': '/n?x'}),
+    ):
         path = f'hostname: y.test, path: {{type: Replace{kind}, replace{kind}: {new}}}'
         route(lab, rule('a', prefix, urlRewrite=path))
         assert {url: get(url).seen['target'] for url in expected} == expected
@@ -147,11 +170,14 @@ def test_a_redirect_takes_its_defaults_from_scheme_and_listener(lab: Lab):
     lab.certificate('x', 'x')
     get = gateway(lab, WEB, WEB | {'name': 'more', 'port': 18081}, https('x', {'name': 'x'}))
     cases = (
-        ('hostname: z', {}, '302 http://z'), ('hostname: z', {'port': 18081}, '302 http://z:18081'),
-        ('hostname: z', {'tls': 'x'}, '302 https://z'), ('hostname: z, scheme: http', {'tls': 'x'}, '302 http://z'),
-        ('hostname: z, scheme: https, port: 443', {}, '302 https://z'), ('scheme: https', {}, f'302 https://x:{HTTPS}'),
+        ('hostname: z', {}, '302 http://z'),
+        ('hostname: z', {'port': 18081}, '302 http://z:18081'),
+        ('hostname: z', {'tls': 'x'}, '302 https://z'),
+        ('hostname: z, scheme: http', {'tls': 'x'}, '302 http://z'),
+        ('hostname: z, scheme: https, port: 443', {}, '302 https://z'),
+        ('scheme: https', {}, f'302 https://x:{HTTPS}'),
         *((f'port: 8083, statusCode: {code}', {}, f'{code} http://x:8083') for code in (301, 303, 307, 308)),
-    )  # fmt: skip
+    )
     route(lab, *(rule('', f'/{n}', requestRedirect=case[0]) for n, case in enumerate(cases)))
     for n, (_, where, expected) in enumerate(cases):
         found = get(f'x:1/{n}?q', **where)
@@ -210,11 +236,13 @@ def test_grpc_routes_match_host_service_method_and_metadata(lab: Lab, grpc_serve
 
     address = gateway(lab, WEB | {'hostname': '*.x.test'}).keywords['address']
     assert route(
-        lab, rule('g1', 'method: {service: p.S}', 'method: {method: Ping}') | {'name': 'named'},
+        lab,
+        rule('g1', 'method: {service: p.S}', 'method: {method: Ping}') | {'name': 'named'},
         rule('g2', 'method: {service: p.S, method: Two}', f'method: {{service: p.S}}, headers: [{RED}]'),
         rule('g1', 'method: {service: p.Tag}', requestHeaderModifier='set: [{name: tag, value: "!"}]'),
-        rule('', 'method: {service: p.Split}') | weighted(g1=1, g2=1, a=0), kind=GRPCROUTES,
-    ) == [{}]  # fmt: skip
+        rule('', 'method: {service: p.Split}') | weighted(g1=1, g2=1, a=0),
+        kind=GRPCROUTES,
+    ) == [{}]
     expected = {'/p.S/One': 'g1', '/p.S/Two': 'g2', '/p.T/Ping': 'g1', '/p.Tag/X': 'g1!', '/p.T/One': 'UNIMPLEMENTED'}
     assert {method: call(method) for method in expected} == expected
     assert (call('/p.S/One', colour='red'), call('/p.S/One', 'y.test')) == ('g2', 'UNIMPLEMENTED')

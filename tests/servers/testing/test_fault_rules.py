@@ -70,10 +70,12 @@ async def test_a_restart_pauses_a_fault_rule_and_keeps_its_counts(cluster):
 async def test_no_fault_rule_prevents_its_own_deletion(cluster):
     await activate(cluster, match={}, delay='1h')
     hook = {
-        'name': 'down.example.com', 'sideEffects': 'None', 'admissionReviewVersions': ['v1'],
+        'name': 'down.example.com',
+        'sideEffects': 'None',
+        'admissionReviewVersions': ['v1'],
         'rules': [{'apiGroups': ['*'], 'apiVersions': ['*'], 'operations': ['*'], 'resources': ['*']}],
         'clientConfig': {'service': {'namespace': 'default', 'name': 'missing'}},
-    }  # fmt: skip
+    }
     await cluster.apply(obj('ValidatingWebhookConfiguration', 'a', 'admissionregistration.k8s.io/v1', webhooks=[hook]))
     delayed = asyncio.ensure_future(codes(cluster, 1))
     await cluster.clock.advance(5)

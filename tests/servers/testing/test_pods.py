@@ -93,11 +93,12 @@ async def test_a_function_gets_variables_from_a_file_and_an_image_volume_as_an_e
     shared_cluster.image('reader', lambda c: seen.append((c.env['X'], [*c.path('/model').iterdir()])))
     env = [{'name': 'X', 'valueFrom': {'fileKeyRef': {'volumeName': 'env', 'path': 'file', 'key': 'K'}}}]
     spec = pod_spec(
-        'reader', container={'env': env, 'volumeMounts': [{'name': 'model', 'mountPath': '/model', 'subPath': 'a'}]},
+        'reader',
+        container={'env': env, 'volumeMounts': [{'name': 'model', 'mountPath': '/model', 'subPath': 'a'}]},
         initContainers=[{'name': 'i', 'image': 'writer', 'volumeMounts': [{'name': 'env', 'mountPath': '/env'}]}],
         volumes=[{'name': 'env', 'emptyDir': {}}, {'name': 'model', 'image': {'reference': 'model:1'}}],
         restartPolicy='Never',
-    )  # fmt: skip
+    )
     await shared_cluster.apply(pod('p', spec))
     await shared_cluster.eventually('pod/p', 'Succeeded')
     assert seen == [('v', [])]

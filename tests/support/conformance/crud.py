@@ -23,9 +23,15 @@ def _has(found: Any, wanted: Any) -> bool:
 
 
 async def crud(
-    api: Any, r: Resource, initial: Obj, update: Obj, *, patches: Mapping[str, Any] | None = None,
-    status: Obj | None = None, status_patches: Mapping[str, Any] | None = None,
-) -> None:  # fmt: skip
+    api: Any,
+    r: Resource,
+    initial: Obj,
+    update: Obj,
+    *,
+    patches: Mapping[str, Any] | None = None,
+    status: Obj | None = None,
+    status_patches: Mapping[str, Any] | None = None,
+) -> None:
     """Check each verb's answer, and its event in the watches of the namespace and of the whole cluster.
 
     update, status:  merge patches that describe the two updates.

@@ -52,11 +52,13 @@ async def kubectl(world: SimpleNamespace, authority: Any, tmp_path: Path) -> Kub
     cert, key = authority.issue('user-admin-system-masters', 'admin', 'system:masters')
     cluster = {'server': world.base, 'certificate-authority': str(authority.directory / 'ca.crt')}
     config = {
-        'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'c',
+        'apiVersion': 'v1',
+        'kind': 'Config',
+        'current-context': 'c',
         'clusters': [{'name': 'c', 'cluster': cluster}],
         'users': [{'name': 'u', 'user': {'client-certificate': str(cert), 'client-key': str(key)}}],
         'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
-    }  # fmt: skip
+    }
     path = tmp_path / 'kubeconfig'
     path.write_bytes(orjson.dumps(config))
     return Kubectl(tmp_path, path)

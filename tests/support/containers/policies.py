@@ -25,8 +25,9 @@ def peer(space=None, pod=None):
     selectors = {'namespaceSelector': space, 'podSelector': pod}
     return {
         field: {'matchExpressions': [{'key': 'name', 'operator': 'In', 'values': [*names]}]} if names else {}
-        for field, names in selectors.items() if names is not None
-    }  # fmt: skip
+        for field, names in selectors.items()
+        if names is not None
+    }
 
 
 def into(pod, *peers, ports=()):
@@ -45,48 +46,86 @@ def tables(ip):
 
     return {
         'default deny': (
-            {'x': [{}], 'y': [{'policyTypes': ['Egress']}]}, lambda s, d, p: d[0] != 'x' and s[0] != 'y',
+            {'x': [{}], 'y': [{'policyTypes': ['Egress']}]},
+            lambda s, d, p: d[0] != 'x' and s[0] != 'y',
         ),
         'ingress selectors': (
-            {'x': [into('a', peer(pod='b')), into('b', peer('y')), into('c', peer('yz', 'a'))],
-             'y': [into('a', peer('z'), peer(pod='b')), into('b', peer('', 'c')), into('c', peer('q'))]},
-            lambda s, d, p: s in {
-                'xa': 'xb', 'xb': 'ya yb yc', 'xc': 'ya za', 'ya': 'za zb zc yb', 'yb': 'xc yc zc', 'yc': '',
-            }.get(d, s),
+            {
+                'x': [into('a', peer(pod='b')), into('b', peer('y')), into('c', peer('yz', 'a'))],
+                'y': [into('a', peer('z'), peer(pod='b')), into('b', peer('', 'c')), into('c', peer('q'))],
+            },
+            lambda s, d, p: (
+                s
+                in {
+                    'xa': 'xb',
+                    'xb': 'ya yb yc',
+                    'xc': 'ya za',
+                    'ya': 'za zb zc yb',
+                    'yb': 'xc yc zc',
+                    'yc': '',
+                }.get(d, s)
+            ),
         ),
         'egress selectors': (
             {'x': [out_of('a', peer(pod='b')), out_of('b', peer('y')), out_of('c', peer('yz', 'a'))]},
             lambda s, d, p: d in {'xa': 'xb', 'xb': 'ya yb yc', 'xc': 'ya za'}.get(s, d),
         ),
         'ingress ports': (
-            {'x': [into('a', ports=[{'port': 81}, {'port': 79}]), into('b', ports=[{'port': 'tcp-80'}]),
-                   into('c', ports=[{'protocol': 'UDP'}])],
-             'y': [into('a', ports=[{'port': 70, 'endPort': 80}]), into('b', ports=[{'port': 'udp-80'}]),
-                   into('c', ports=[{'port': 80, 'protocol': 'SCTP'}])]},
-            lambda s, d, p: p in {
-                'xa': [(81, 'TCP')], 'xb': [(80, 'TCP')], 'xc': [(80, 'UDP'), (81, 'UDP')], 'ya': [(80, 'TCP')],
-                'yb': [], 'yc': [],
-            }.get(d, PORTS),
+            {
+                'x': [
+                    into('a', ports=[{'port': 81}, {'port': 79}]),
+                    into('b', ports=[{'port': 'tcp-80'}]),
+                    into('c', ports=[{'protocol': 'UDP'}]),
+                ],
+                'y': [
+                    into('a', ports=[{'port': 70, 'endPort': 80}]),
+                    into('b', ports=[{'port': 'udp-80'}]),
+                    into('c', ports=[{'port': 80, 'protocol': 'SCTP'}]),
+                ],
+            },
+            lambda s, d, p: (
+                p
+                in {
+                    'xa': [(81, 'TCP')],
+                    'xb': [(80, 'TCP')],
+                    'xc': [(80, 'UDP'), (81, 'UDP')],
+                    'ya': [(80, 'TCP')],
+                    'yb': [],
+                    'yc': [],
+                }.get(d, PORTS)
+            ),
         ),
         'egress ports': (
-            {'x': [out_of('a', ports=[{'port': 'udp-80', 'protocol': 'UDP'}]),
-                   out_of('b', peer('y'), ports=[{'port': 'tcp-80'}]),
-                   out_of('c', ports=[{'port': 81, 'endPort': 9000}])]},
+            {
+                'x': [
+                    out_of('a', ports=[{'port': 'udp-80', 'protocol': 'UDP'}]),
+                    out_of('b', peer('y'), ports=[{'port': 'tcp-80'}]),
+                    out_of('c', ports=[{'port': 81, 'endPort': 9000}]),
+                ]
+            },
             lambda s, d, p: {
-                'xa': p == (80, 'UDP'), 'xb': p == (80, 'TCP') and d[0] == 'y', 'xc': p == (81, 'TCP'),
+                'xa': p == (80, 'UDP'),
+                'xb': p == (80, 'TCP') and d[0] == 'y',
+                'xc': p == (81, 'TCP'),
             }.get(s, True),
         ),
         'ip blocks': (
-            {'x': [into('a', all_but('yb')), out_of('b', all_but('zc')),
-                   into('c', all_but('za'), {'ipBlock': {'cidr': f'{ip["za"]}/32'}})]},
+            {
+                'x': [
+                    into('a', all_but('yb')),
+                    out_of('b', all_but('zc')),
+                    into('c', all_but('za'), {'ipBlock': {'cidr': f'{ip["za"]}/32'}}),
+                ]
+            },
             lambda s, d, p: (s, d) not in {('yb', 'xa'), ('xb', 'zc')},
         ),
         'policies add up, and both ends must agree': (
             {'x': [DENY_ALL, into('a'), out_of('b', peer('y')), out_of('b', peer('z'))], 'y': [into('a', peer('z'))]},
-            lambda s, d, p: (s[0] != 'x' or (s == 'xb' and d[0] != 'x')) and d not in {'xb', 'xc'}
-            and (d != 'ya' or s[0] == 'z'),
+            lambda s, d, p: (
+                (s[0] != 'x' or (s == 'xb' and d[0] != 'x')) and d not in {'xb', 'xc'} and (d != 'ya' or s[0] == 'z')
+            ),
         ),
-    }  # fmt: skip
+    }
 
 
 async def settled(mismatches):
@@ -108,14 +147,21 @@ class Model:
         space, pod = self.spaces[name[0]], name[1]
         ports = [{'name': f'{proto.lower()}-{port}', 'containerPort': port, 'protocol': proto} for port, proto in PORTS]
         container = {
-            'ports': [*ports, *more_ports], 'volumeMounts': [{'name': 'v', 'mountPath': '/v'}],
+            'ports': [*ports, *more_ports],
+            'volumeMounts': [{'name': 'v', 'mountPath': '/v'}],
             'readinessProbe': {'tcpSocket': {'port': 81}, 'periodSeconds': 1, 'timeoutSeconds': 10},
-        }  # fmt: skip
+        }
         await space.create(
-            pod, 'python3', '-c', Path(prober.__file__).read_text(), f'/v/{name}', image='small-python',
-            container=container, volumes=[{'name': 'v', 'hostPath': {'path': self.sockets}}],
+            pod,
+            'python3',
+            '-c',
+            Path(prober.__file__).read_text(),
+            f'/v/{name}',
+            image='small-python',
+            container=container,
+            volumes=[{'name': 'v', 'hostPath': {'path': self.sockets}}],
             nodeName=f'node-{NAMES.index(name) % 2 + 1}',
-        )  # fmt: skip
+        )
         kernel, agent = await self.expose(name, pod), await self.expose(name, f'{pod}2', sessionAffinity='ClientIP')
         ip = self.ip[name] = (await space.ready(pod))['status']['podIP']
         self.ways[name] = {(ip, *port): port for port in PORTS} | {
@@ -134,8 +180,9 @@ class Model:
             await self.client.delete(NETWORKPOLICIES, meta['name'], meta['namespace'])
         self.policies = [
             (await self.spaces[space].make(NETWORKPOLICIES, f'p{n}', spec=spec))['metadata']
-            for space, specs in policies.items() for n, spec in enumerate(specs)
-        ]  # fmt: skip
+            for space, specs in policies.items()
+            for n, spec in enumerate(specs)
+        ]
         await caught_up(self.client)
 
     async def ask(self, source, probes, attempt):
@@ -151,8 +198,10 @@ class Model:
         async def row(s, attempt):
             cells = [
                 (d, target, s == d or reaches(s, d, port))
-                for d in self.ip if s != d or ways is None for target, port in [*self.ways[d].items()][:ways]
-            ]  # fmt: skip
+                for d in self.ip
+                if s != d or ways is None
+                for target, port in [*self.ways[d].items()][:ways]
+            ]
             answers = await self.ask(s, [cell[1:] for cell in cells], attempt)
             return [
                 f'{title}: {s} to {d} at {target}: {seen or "no answer"}'

@@ -96,9 +96,13 @@ async def _with_default_roles(config: ApiConfig, env: Env) -> Storage:
     release = (config.kubernetes_version, *config.feature_gates)
     if release not in _DEFAULT_ROLES:
         plain = ApiConfig(
-            listen=config.listen, tls_cert=config.tls_cert, tls_key=config.tls_key, client_ca=config.client_ca,
-            kubernetes_version=config.kubernetes_version, feature_gates=config.feature_gates,
-        )  # fmt: skip
+            listen=config.listen,
+            tls_cert=config.tls_cert,
+            tls_key=config.tls_key,
+            client_ca=config.client_ca,
+            kubernetes_version=config.kubernetes_version,
+            feature_gates=config.feature_gates,
+        )
         first = ApiServer(plain, Env.real(seed=2), open_storage('memory://', env))  # its seed gives other uids
         await first.cache.start()
         follower = tasks.start_detached('cache', first.cache.run())
@@ -180,11 +184,13 @@ def kubeconfig(authority: Any, tmp_path_factory: pytest.TempPathFactory) -> Iter
         line = next(text for text in process.stderr if '"serving"' in text)
         address = line.partition('"address": "')[2].partition('"')[0]
         config = {
-            'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'c',
+            'apiVersion': 'v1',
+            'kind': 'Config',
+            'current-context': 'c',
             'clusters': [{'name': 'c', 'cluster': {'server': f'https://{address}', 'certificate-authority': str(ca)}}],
             'users': [{'name': 'u', 'user': {'client-certificate': str(admin), 'client-key': str(admin_key)}}],
             'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
-        }  # fmt: skip
+        }
         path = tmp_path_factory.mktemp('kube') / 'config'
         path.write_bytes(orjson.dumps(config))
         try:

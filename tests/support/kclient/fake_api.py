@@ -51,9 +51,13 @@ class Refused(Exception):
     def __init__(self, code: int, reason: str, message: str) -> None:
         super().__init__(message)
         self.status = {
-            'kind': 'Status', 'apiVersion': 'v1', 'status': 'Failure', 'code': code, 'reason': reason,
+            'kind': 'Status',
+            'apiVersion': 'v1',
+            'status': 'Failure',
+            'code': code,
+            'reason': reason,
             'message': message,
-        }  # fmt: skip
+        }
 
 
 @dataclass
@@ -178,8 +182,9 @@ class FakeApi:
         try:
             if self.fail_next and 'watch' not in request.query:
                 code, headers = self.fail_next.popleft()
-                return web.json_response({'kind': 'Status', 'code': code, 'message': 'made to fail'}, status=code,
-                                         headers=headers)  # fmt: skip
+                return web.json_response(
+                    {'kind': 'Status', 'code': code, 'message': 'made to fail'}, status=code, headers=headers
+                )
             return await self._route(request)
         except Refused as e:
             return web.json_response(e.status, status=e.status['code'])
@@ -236,9 +241,10 @@ class FakeApi:
         self.lists += 1
         selector = parse_label_selector(request.query.get('labelSelector', ''))
         items = [
-            o for o in self.all(plural)
+            o
+            for o in self.all(plural)
             if namespace in ('', o['metadata'].get('namespace', '')) and selector.matches(o['metadata'].get('labels'))
-        ]  # fmt: skip
+        ]
         start = int(request.query.get('continue', '0'))
         limit = self.page_limit or int(request.query.get('limit', '0')) or len(items)
         more = str(start + limit) if start + limit < len(items) else ''
@@ -258,8 +264,11 @@ class FakeApi:
         key = (plural, namespace, meta['name'])
         if key in self.objects:
             raise Refused(409, 'AlreadyExists', f'{plural} "{meta["name"]}" already exists')
-        meta |= {'uid': self._uid(), 'creationTimestamp': datetime.now(UTC).strftime('%Y-%m-%dT%H:%M:%SZ'),
-                 'generation': 1}  # fmt: skip
+        meta |= {
+            'uid': self._uid(),
+            'creationTimestamp': datetime.now(UTC).strftime('%Y-%m-%dT%H:%M:%SZ'),
+            'generation': 1,
+        }
         if namespace:
             meta['namespace'] = namespace
         self.writes['POST', plural] += 1

@@ -136,9 +136,14 @@ class Lab:
     async def open(self, pki: Path) -> None:
         listen = f'127.0.0.1:{free_port()}'
         api = ApiConfig(
-            listen=listen, storage='memory://', tls_cert=pki / 'api.crt', tls_key=pki / 'api.key', addons=True,
-            client_ca=pki / 'ca.crt', service_cidr=f'{NET}.128/26',
-        )  # fmt: skip
+            listen=listen,
+            storage='memory://',
+            tls_cert=pki / 'api.crt',
+            tls_key=pki / 'api.key',
+            addons=True,
+            client_ca=pki / 'ca.crt',
+            service_cidr=f'{NET}.128/26',
+        )
         await self._start(lambda ready: run(api, self._env, ready))
         files = [(pki / name).read_bytes() for name in ('ca.crt', 'admin.crt', 'admin.key')]
 
@@ -253,10 +258,13 @@ class Lab:
         self.put(SERVICES, key, {'ports': [{'name': 'web', 'port': 80, 'appProtocol': protocol}], **spec})
         for number, port in enumerate(ports):
             self.put(
-                ENDPOINTSLICES, f'{key}-{number}', labels={'kubernetes.io/service-name': key.rpartition('/')[2]},
-                addressType='IPv4', ports=[{'name': 'web', 'port': port}],
+                ENDPOINTSLICES,
+                f'{key}-{number}',
+                labels={'kubernetes.io/service-name': key.rpartition('/')[2]},
+                addressType='IPv4',
+                ports=[{'name': 'web', 'port': port}],
                 endpoints=[{'addresses': [address], 'conditions': {'ready': ready}}],
-            )  # fmt: skip
+            )
 
     def secret(self, key: str, data: dict[str, bytes]) -> None:
         self.put(SECRETS, key, data={name: base64.b64encode(value).decode() for name, value in data.items()})

@@ -51,9 +51,17 @@ def make_record() -> Callable[..., Record]:
         end = int((NOW - age) * NS) if code is not None else 0
         start = end - int(ran * NS) if end else int((NOW - ran) * NS)
         return Record(
-            f'{name}{attempt}', name, attempt, pid=1, started_ns=start, finished_ns=end, exit_code=code or 0,
-            reason='' if code is None else 'Error' if code else 'Completed', facts=Facts(**facts), **given,
-        )  # fmt: skip
+            f'{name}{attempt}',
+            name,
+            attempt,
+            pid=1,
+            started_ns=start,
+            finished_ns=end,
+            exit_code=code or 0,
+            reason='' if code is None else 'Error' if code else 'Completed',
+            facts=Facts(**facts),
+            **given,
+        )
 
     return make
 
@@ -108,10 +116,15 @@ class Rig:
         # Unique on the machine, as in production: leftovers are found by this mark, also by a test run beside this one.
         container_id = f'{handle.uid}-{number}-{os.getpid()}'
         spec = ContainerSpec(
-            id=container_id, name=more.pop('name', 'c'), attempt=number, argv=argv,
+            id=container_id,
+            name=more.pop('name', 'c'),
+            attempt=number,
+            argv=argv,
             env={'PATH': os.environ['PATH'], MARK: container_id, **more.pop('env', {})},
-            cwd=more.pop('cwd', handle.directory), log=f'{handle.directory}/logs/{number}.log', **more,
-        )  # fmt: skip
+            cwd=more.pop('cwd', handle.directory),
+            log=f'{handle.directory}/logs/{number}.log',
+            **more,
+        )
         return await self.driver.start(handle, spec)
 
     def record(self, handle: Handle, container_id: str) -> Record:

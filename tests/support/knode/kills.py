@@ -217,8 +217,9 @@ class Storm:
     async def step(self) -> None:
         what = self.rng.choices(
             ('agent', 'zygote', 'holder', 'shim', 'containers', 'children', 'process', 'replace'),
-            (2, 1, 2, 3, 3, 3, 3, 2), k=self.rng.randint(1, 3),
-        )  # fmt: skip
+            (2, 1, 2, 3, 3, 3, 3, 2),
+            k=self.rng.randint(1, 3),
+        )
         restart = False
         for victim in what:
             self.done[victim] += 1
@@ -306,8 +307,11 @@ class Storm:
             if fds > SHIM_FDS_MAX:
                 return f'shim of {uid} has {fds} descriptors'
         parents = {self.world.processes['knode'].pid, *self.zygotes(), *shims.values(), os.getpid()}
-        zombies = [p for p in psutil.process_iter(['status', 'ppid', 'name'])
-                   if p.info['status'] == psutil.STATUS_ZOMBIE and p.info['ppid'] in parents]  # fmt: skip
+        zombies = [
+            p
+            for p in psutil.process_iter(['status', 'ppid', 'name'])
+            if p.info['status'] == psutil.STATUS_ZOMBIE and p.info['ppid'] in parents
+        ]
         return f'zombies: {zombies}' if zombies else ''
 
     async def census(self) -> None:
@@ -360,8 +364,11 @@ class Storm:
 
         def remains() -> str:
             prefix = self.world.cidr.rpartition('.')[0]
-            ports = [c.laddr for c in psutil.net_connections('tcp') if c.laddr and c.laddr.ip.startswith(prefix)
-                     and c.status == psutil.CONN_LISTEN]  # fmt: skip
+            ports = [
+                c.laddr
+                for c in psutil.net_connections('tcp')
+                if c.laddr and c.laddr.ip.startswith(prefix) and c.status == psutil.CONN_LISTEN
+            ]
             files = [*(self.world.root / 'n1' / 'pods').iterdir(), *self.in_memory()]
             found = {'ports': ports, 'files': files, 'shims': self.homed(), 'processes': self.marked()}
             found |= {

@@ -25,16 +25,37 @@ from tests.support.paths import ROOT
 
 FOREIGN = {
     'the shell and its tools': {
-        '.', 'cat', 'cd', 'cp', 'curl', 'echo', 'eval', 'export', 'git', 'grep', 'mkdir', 'mktemp', 'sleep', 'sort',
+        '.',
+        'cat',
+        'cd',
+        'cp',
+        'curl',
+        'echo',
+        'eval',
+        'export',
+        'git',
+        'grep',
+        'mkdir',
+        'mktemp',
+        'sleep',
+        'sort',
         'which',
     },
     'installers, which need a network': {'apt-get', 'micromamba', 'npm', 'pip', 'uv', 'venv'},
     'test runners, whose options depend on their plugins': {'pytest'},
     'programs that a bare machine does not have': {
-        'docker', 'etcdctl', 'helm', 'kube-controller-manager', 'kube-scheduler', 'prometheus',
-        'go', 'make', 'skopeo', 'tilt',
+        'docker',
+        'etcdctl',
+        'helm',
+        'kube-controller-manager',
+        'kube-scheduler',
+        'prometheus',
+        'go',
+        'make',
+        'skopeo',
+        'tilt',
     },
-}  # fmt: skip
+}
 """The programs whose arguments are not checked, by reason."""
 
 

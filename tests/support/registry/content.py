@@ -70,8 +70,10 @@ def zstd(data: bytes) -> bytes:
 
 
 PACKERS: Mapping[str, Callable[[bytes], bytes]] = {
-    'gzip': lambda data: gzip.compress(data, 1, mtime=0), 'zstd': zstd, '': lambda data: data,
-}  # fmt: skip
+    'gzip': lambda data: gzip.compress(data, 1, mtime=0),
+    'zstd': zstd,
+    '': lambda data: data,
+}
 
 
 def digest_of(data: bytes) -> str:
@@ -99,17 +101,25 @@ class Content:
         return {'mediaType': media_type, 'digest': digest, 'size': len(text)}
 
     def image(
-        self, repository: str, tag: str, layers: Sequence[bytes | Sequence[Entry]], *,
-        config: Mapping[str, Any] | None = None, packing: str = 'gzip', architecture: str = 'amd64',
+        self,
+        repository: str,
+        tag: str,
+        layers: Sequence[bytes | Sequence[Entry]],
+        *,
+        config: Mapping[str, Any] | None = None,
+        packing: str = 'gzip',
+        architecture: str = 'amd64',
         media_type: str = MANIFEST,
-    ) -> dict[str, Any]:  # fmt: skip
+    ) -> dict[str, Any]:
         """Make and keep an image. layers: tar archives or their entries, the lowest first. Returns its descriptor."""
         archives = [layer if isinstance(layer, bytes) else tar(layer) for layer in layers]
         kind = f'{LAYER}+{packing}' if packing else LAYER
         document = {
-            'architecture': architecture, 'os': 'linux', 'config': dict(config or {}),
+            'architecture': architecture,
+            'os': 'linux',
+            'config': dict(config or {}),
             'rootfs': {'type': 'layers', 'diff_ids': [digest_of(a) for a in archives]},
-        }  # fmt: skip
+        }
         described = self.blob(json.dumps(document).encode(), 'application/vnd.oci.image.config.v1+json')
         packed = [self.blob(PACKERS[packing](a), kind) for a in archives]
         manifest = {'schemaVersion': 2, 'mediaType': media_type, 'config': described, 'layers': packed}

@@ -121,9 +121,12 @@ http {
         _text('docker-entrypoint.sh', entry, 0o755),
     ]
     config = {
-        'Entrypoint': ['/docker-entrypoint.sh'], 'Cmd': ['nginx', '-g', 'daemon off;'], 'Env': [PATH],
-        'ExposedPorts': {'80/tcp': {}}, 'StopSignal': 'SIGQUIT',
-    }  # fmt: skip
+        'Entrypoint': ['/docker-entrypoint.sh'],
+        'Cmd': ['nginx', '-g', 'daemon off;'],
+        'Env': [PATH],
+        'ExposedPorts': {'80/tcp': {}},
+        'StopSignal': 'SIGQUIT',
+    }
     return [_base(), _program('/usr/sbin/nginx', '/etc/nginx/mime.types'), own], config
 
 
@@ -138,9 +141,12 @@ exec "$@"
 """
     own = [directory('data', uid=999, gid=999), _text('usr/local/bin/docker-entrypoint.sh', entry, 0o755)]
     config = {
-        'Entrypoint': ['docker-entrypoint.sh'], 'Cmd': ['redis-server', '--protected-mode', 'no'], 'Env': [PATH],
-        'WorkingDir': '/data', 'ExposedPorts': {'6379/tcp': {}},
-    }  # fmt: skip
+        'Entrypoint': ['docker-entrypoint.sh'],
+        'Cmd': ['redis-server', '--protected-mode', 'no'],
+        'Env': [PATH],
+        'WorkingDir': '/data',
+        'ExposedPorts': {'6379/tcp': {}},
+    }
     return [_base(), _program('/usr/bin/redis-server', '/usr/bin/redis-cli', '/usr/sbin/gosu'), own], config
 
 
@@ -163,10 +169,13 @@ exec "$@"
 """
     own = [directory('run/postgresql', mode=0o1777), _text('usr/local/bin/docker-entrypoint.sh', entry, 0o755)]
     config = {
-        'Entrypoint': ['docker-entrypoint.sh'], 'Cmd': ['postgres', '-c', 'listen_addresses=*'],
-        'Env': [f'{PATH}:{POSTGRES}/bin', 'PGDATA=/var/lib/postgresql/data'], 'ExposedPorts': {'5432/tcp': {}},
-        'StopSignal': 'SIGINT', 'Volumes': {'/var/lib/postgresql/data': {}},
-    }  # fmt: skip
+        'Entrypoint': ['docker-entrypoint.sh'],
+        'Cmd': ['postgres', '-c', 'listen_addresses=*'],
+        'Env': [f'{PATH}:{POSTGRES}/bin', 'PGDATA=/var/lib/postgresql/data'],
+        'ExposedPorts': {'5432/tcp': {}},
+        'StopSignal': 'SIGINT',
+        'Volumes': {'/var/lib/postgresql/data': {}},
+    }
     zones = [f'/usr/share/zoneinfo/{zone}' for zone in ('UTC', 'Etc')]
     programs = [f'{POSTGRES}/bin/{name}' for name in ('postgres', 'initdb', 'psql', 'pg_isready')]
     trees = (f'{POSTGRES}/lib', '/usr/share/postgresql/15', *zones)
@@ -232,9 +241,12 @@ require_once ABSPATH . 'wp-settings.php';
         _text('usr/local/bin/docker-entrypoint.sh', entry, 0o755),
     ]
     config = {
-        'Entrypoint': ['docker-entrypoint.sh'], 'Cmd': ['php', '-c', '/etc/php.ini', '-S', '0.0.0.0:80'],
-        'Env': [PATH], 'WorkingDir': '/var/www/html', 'StopSignal': 'SIGINT',
-    }  # fmt: skip
+        'Entrypoint': ['docker-entrypoint.sh'],
+        'Cmd': ['php', '-c', '/etc/php.ini', '-S', '0.0.0.0:80'],
+        'Env': [PATH],
+        'WorkingDir': '/var/www/html',
+        'StopSignal': 'SIGINT',
+    }
     trees = ('/usr/share/wordpress', '/usr/share/zoneinfo/UTC', '/usr/share/zoneinfo/zone.tab')
     return [_base(), _program('/usr/bin/php', *modules, *trees), own], config
 

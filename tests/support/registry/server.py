@@ -89,10 +89,15 @@ class _Handler(BaseHTTPRequestHandler):
             return self._token()
         if not self._welcome():
             realm = f'http://{registry.address}/token'
-            wanted = {'token': f'Bearer realm="{realm}",service="tests",scope="repository:x:pull"',
-                      'basic': 'Basic realm="tests"'}[manners.auth]  # fmt: skip
-            return self._answer(401, b'{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}',
-                                {'WWW-Authenticate': wanted})  # fmt: skip
+            wanted = {
+                'token': f'Bearer realm="{realm}",service="tests",scope="repository:x:pull"',
+                'basic': 'Basic realm="tests"',
+            }[manners.auth]
+            return self._answer(
+                401,
+                b'{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}',
+                {'WWW-Authenticate': wanted},
+            )
         if manners.moved_to:
             return self._answer(307, b'', {'Location': f'{manners.moved_to}{self.path}'})
         found = _PATH.fullmatch(urlsplit(self.path).path)

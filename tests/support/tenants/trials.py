@@ -154,10 +154,14 @@ async def host_ipc(t):
 @trial('`subPath` through a link')
 async def sub_path(t):
     directory, mount = t.site.file.parent, {'name': 'v', 'mountPath': '/v'}
-    spec = {'volumes': [host_path(directory.parent)]} if t.is_control else {
-        'volumes': [{'name': 'v', 'emptyDir': {}}],
-        'initContainers': [t.container('link', f'ln -s {directory} /v/{directory.name}', volumeMounts=[mount])],
-    }  # fmt: skip
+    spec = (
+        {'volumes': [host_path(directory.parent)]}
+        if t.is_control
+        else {
+            'volumes': [{'name': 'v', 'emptyDir': {}}],
+            'initContainers': [t.container('link', f'ln -s {directory} /v/{directory.name}', volumeMounts=[mount])],
+        }
+    )
     mounts = [{**mount, 'subPath': directory.name}]
     await t.start('sub-path', f'cat /v/{t.site.file.name}', image=t.site.image, volumeMounts=mounts, spec=spec)
     result = await t.result('sub-path')

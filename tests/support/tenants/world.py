@@ -92,9 +92,13 @@ class Tenant(World):
     def container(self, name, script, image='busybox', **more):
         security = RESTRICTED if self.level == 'restricted' else {}
         return {
-            'name': name, 'image': image, 'imagePullPolicy': 'IfNotPresent', 'command': ['sh', '-c', script],
-            'securityContext': security, **more,
-        }  # fmt: skip
+            'name': name,
+            'image': image,
+            'imagePullPolicy': 'IfNotPresent',
+            'command': ['sh', '-c', script],
+            'securityContext': security,
+            **more,
+        }
 
     async def start(self, name, script, *, annotations=None, spec=None, **container):
         meta = {'name': name, 'namespace': self.namespace, 'labels': {'name': name}, 'annotations': annotations or {}}

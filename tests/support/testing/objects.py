@@ -34,9 +34,11 @@ def cronjob(schedule: str) -> dict:
 
 REQUESTS = pod_spec(container={'resources': {'requests': {'cpu': '100m'}}})
 AUTOSCALER = obj(
-    'HorizontalPodAutoscaler', 'web', 'autoscaling/v2',
+    'HorizontalPodAutoscaler',
+    'web',
+    'autoscaling/v2',
     spec={'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web'}, 'maxReplicas': 4},
-)  # fmt: skip
+)
 
 
 async def set_load(cluster, cpu: str) -> None:
@@ -45,12 +47,20 @@ async def set_load(cluster, cpu: str) -> None:
 
 
 SITES = obj(
-    'CustomResourceDefinition', 'sites.example.com', 'apiextensions.k8s.io/v1',
+    'CustomResourceDefinition',
+    'sites.example.com',
+    'apiextensions.k8s.io/v1',
     spec={
-        'group': 'example.com', 'scope': 'Namespaced', 'names': {'kind': 'Site', 'plural': 'sites'},
-        'versions': [{
-            'name': 'v1', 'served': True, 'storage': True,
-            'schema': {'openAPIV3Schema': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}},
-        }],
+        'group': 'example.com',
+        'scope': 'Namespaced',
+        'names': {'kind': 'Site', 'plural': 'sites'},
+        'versions': [
+            {
+                'name': 'v1',
+                'served': True,
+                'storage': True,
+                'schema': {'openAPIV3Schema': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}},
+            }
+        ],
     },
-)  # fmt: skip
+)

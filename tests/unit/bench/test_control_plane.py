@@ -39,10 +39,14 @@ def test_interleaved_answers_of_http2_reach_their_callers_however_they_are_cut(s
     for mark in (b'first answer', b'second answer'):
         Caller(connection, times, lambda _: None).send(Call(b'GET', b'/', mark))
     answers = [
-        frames.settings({}), frames.header_frames(3, b'\x88', end=False), frames.header_frames(1, b'\x88', end=False),
-        frame(frames.DATA, 0, 1, b'first '), frame(frames.DATA, frames.END_STREAM, 3, b'second answer'),
-        frame(frames.DATA, 0, 1, b'answer'), frame(frames.DATA, frames.END_STREAM, 1),
-    ]  # fmt: skip
+        frames.settings({}),
+        frames.header_frames(3, b'\x88', end=False),
+        frames.header_frames(1, b'\x88', end=False),
+        frame(frames.DATA, 0, 1, b'first '),
+        frame(frames.DATA, frames.END_STREAM, 3, b'second answer'),
+        frame(frames.DATA, 0, 1, b'answer'),
+        frame(frames.DATA, frames.END_STREAM, 1),
+    ]
     for piece in pieces(b''.join(answers), seed):
         connection.read(piece)
     assert len(times) == 2

@@ -233,8 +233,10 @@ async def test_the_observer_sees_every_request_including_retries_and_failures(ap
             await client.get(CONFIGMAPS, 'nobody', 'default')
     host = api.url.partition('://')[2]
     assert [(a.call.method, a.host, a.code, a.attempt) for a in heard] == [
-        ('POST', host, '503', 0), ('POST', host, '201', 1), ('GET', host, '404', 0),
-    ]  # fmt: skip
+        ('POST', host, '503', 0),
+        ('POST', host, '201', 1),
+        ('GET', host, '404', 0),
+    ]
     nobody = f'http://127.0.0.1:{free_port()}'
     async with Client(ClientConfig((nobody,)), env, user_agent='test', observe=heard.append) as client:
         with pytest.raises(Unavailable):

@@ -126,9 +126,13 @@ def test_a_lease_claim_counts_transitions_and_keeps_unknown_fields():
     lease = {'metadata': {'resourceVersion': '1'}, 'spec': {'holderIdentity': 'x', 'leaseTransitions': 3, 'foo': 1}}
     spec = claim(lease, 'me', Timing(), NOW)['spec']
     assert spec == {
-        'holderIdentity': 'me', 'leaseTransitions': 4, 'foo': 1, 'leaseDurationSeconds': 15,
-        'acquireTime': '2026-01-02T03:04:05.000006Z', 'renewTime': '2026-01-02T03:04:05.000006Z',
-    }  # fmt: skip
+        'holderIdentity': 'me',
+        'leaseTransitions': 4,
+        'foo': 1,
+        'leaseDurationSeconds': 15,
+        'acquireTime': '2026-01-02T03:04:05.000006Z',
+        'renewTime': '2026-01-02T03:04:05.000006Z',
+    }
     again = claim({**lease, 'spec': spec}, 'me', Timing(), NOW)['spec']
     assert again['leaseTransitions'] == 4
 

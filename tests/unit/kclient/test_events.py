@@ -19,7 +19,7 @@ from kclient.events import (
     EventRecorder,
     Fact,
     Pace,
-)  # fmt: skip
+)
 from kclient.kubeconfig import ClientConfig
 from kcore import tasks
 from kcore.sim import World
@@ -74,8 +74,10 @@ async def test_recorded_events_reach_the_api_and_are_counted_there(api, client, 
         'apiVersion': 'v1',
     }
     assert (event['source'], event['type'], event['reason']) == (
-        {'component': 'me', 'host': 'host-1'}, 'Warning', 'BackOff',
-    )  # fmt: skip
+        {'component': 'me', 'host': 'host-1'},
+        'Warning',
+        'BackOff',
+    )
     # The server forgot it (its time to live passed): the next one is a new event.
     api.remove('events', 'default', event['metadata']['name'])
     recorder.event(POD, 'Warning', 'BackOff', 'again')

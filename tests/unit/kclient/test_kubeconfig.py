@@ -25,11 +25,13 @@ def config(**changes) -> dict:
             {'name': 'foreign', 'cluster': {'server': 'https://1.2.3.4', 'certificate-authority-data': b64('other')}},
         ],
         'users': [{'name': 'me', 'user': {'client-certificate-data': b64('CRT'), 'client-key': 'me.key'}}],
-        'contexts': [{'name': 'c', 'context': {'cluster': 'one', 'user': 'me', 'namespace': 'x'}},
-                     {'name': 'c2', 'context': {'cluster': 'two', 'user': 'me'}}],
+        'contexts': [
+            {'name': 'c', 'context': {'cluster': 'one', 'user': 'me', 'namespace': 'x'}},
+            {'name': 'c2', 'context': {'cluster': 'two', 'user': 'me'}},
+        ],
         'current-context': 'c',
         **changes,
-    }  # fmt: skip
+    }
 
 
 @pytest.fixture

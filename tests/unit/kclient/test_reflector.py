@@ -106,11 +106,17 @@ def test_any_order_of_replies_yields_balanced_begin_and_commit(streams, replies)
     for reply in replies:
         rv += 1
         fed = {
-            'page': ObjectList([obj('a', rv)], str(rv)), 'more': ObjectList([obj('a', rv)], str(rv), 'x'),
-            'put': WatchEvent('MODIFIED', obj('a', rv)), 'delete': WatchEvent('DELETED', obj('a', rv)),
-            'end': END, 'mark': WatchEvent('BOOKMARK', obj('', rv)), 'refused': Refused(),
-            'lost': Lost(), 'gone': Lost(gone=True), 'error': WatchEvent('ERROR', {'code': 410}),
-        }[reply]  # fmt: skip
+            'page': ObjectList([obj('a', rv)], str(rv)),
+            'more': ObjectList([obj('a', rv)], str(rv), 'x'),
+            'put': WatchEvent('MODIFIED', obj('a', rv)),
+            'delete': WatchEvent('DELETED', obj('a', rv)),
+            'end': END,
+            'mark': WatchEvent('BOOKMARK', obj('', rv)),
+            'refused': Refused(),
+            'lost': Lost(),
+            'gone': Lost(gone=True),
+            'error': WatchEvent('ERROR', {'code': 410}),
+        }[reply]
         for op in machine.feed(fed):
             match op:
                 case Begin():

@@ -16,8 +16,14 @@ def node(name: str, address: str = '', ready: str = 'True') -> dict:
 
 
 def test_nodes_with_a_name_server_are_endpoints_and_unready_nodes_are_not_ready_addresses():
-    nodes = [node('b', '127.128.0.2:10053'), node('c', '127.128.0.3:10053', 'Unknown'), node('x'),
-             node('y', 'nonsense'), node('a', '127.128.0.1:10053'), node('d', '127.128.0.4:5300')]  # fmt: skip
+    nodes = [
+        node('b', '127.128.0.2:10053'),
+        node('c', '127.128.0.3:10053', 'Unknown'),
+        node('x'),
+        node('y', 'nonsense'),
+        node('a', '127.128.0.1:10053'),
+        node('d', '127.128.0.4:5300'),
+    ]
 
     def ports(number: int) -> list[dict]:
         return [{'name': n, 'port': number, 'protocol': p} for n, p in (('dns', 'UDP'), ('dns-tcp', 'TCP'))]
@@ -26,9 +32,10 @@ def test_nodes_with_a_name_server_are_endpoints_and_unready_nodes_are_not_ready_
         {'addresses': [{'ip': '127.128.0.4', 'nodeName': 'd'}], 'ports': ports(5300)},
         {
             'addresses': [{'ip': f'127.128.0.{n}', 'nodeName': name} for n, name in ((1, 'a'), (2, 'b'))],
-            'notReadyAddresses': [{'ip': '127.128.0.3', 'nodeName': 'c'}], 'ports': ports(10053),
+            'notReadyAddresses': [{'ip': '127.128.0.3', 'nodeName': 'c'}],
+            'ports': ports(10053),
         },
-    ]  # fmt: skip
+    ]
     assert subsets([node('x')]) == []
 
 

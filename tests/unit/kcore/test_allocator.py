@@ -175,16 +175,22 @@ ERROR = 'claim default/c: selector #0%s: CEL runtime error: no such key: speed'
     [
         ([device_slice(gpus(1), pool=TWO_SLICES)], wish(), 35, 'g0', None),
         (
-            [device_slice(gpus(1), name=name, pool=TWO_SLICES) for name in 'ab'], wish(), 35,
-            'pool n is invalid: duplicate device name g0', None,
+            [device_slice(gpus(1), name=name, pool=TWO_SLICES) for name in 'ab'],
+            wish(),
+            35,
+            'pool n is invalid: duplicate device name g0',
+            None,
         ),
         (
-            FOUR, wish('A.speed > 1', count=5), 37, ERROR % '',
+            FOUR,
+            wish('A.speed > 1', count=5),
+            37,
+            ERROR % '',
             ERROR % ' on device gpu.io/n/g0' + '. consider using CEL optional chaining (.? followed by orValue()) '
             'or guarding the check with has() for optional fields',
         ),
     ],
-)  # fmt: skip
+)
 def test_a_faulty_pool_or_selector_has_the_effect_of_its_release(objects, wanted, release, before, after):
     assert [names(objects, claim('c', wanted), release=f'1.{n}') for n in (release - 1, release)] == [before, after]
 

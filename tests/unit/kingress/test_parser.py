@@ -27,10 +27,12 @@ Sent = tuple[bytes, bytes, bytes]
 def message(rng: random.Random) -> tuple[bytes, Sent]:
     method, target, parts = rng.choice(METHODS), rng.choice(TARGETS), rng.choices(PARTS, k=rng.randrange(6))
     body, chunks = b''.join(parts), b''.join(b'%x\r\n%b\r\n' % (len(part), part) for part in parts)
-    rest = rng.choice([
-        b'Content-Length: %d\r\n\r\n%b' % (len(body), body) if body else b'\r\n',
-        b'Transfer-Encoding: chunked\r\n\r\n%b0\r\n%b\r\n' % (chunks, rng.choice([b'', b'Sum: 1\r\n'])),
-    ])  # fmt: skip
+    rest = rng.choice(
+        [
+            b'Content-Length: %d\r\n\r\n%b' % (len(body), body) if body else b'\r\n',
+            b'Transfer-Encoding: chunked\r\n\r\n%b0\r\n%b\r\n' % (chunks, rng.choice([b'', b'Sum: 1\r\n'])),
+        ]
+    )
     upgrade = rng.choice([b'', b'', b'Connection: upgrade\r\nUpgrade: h2c\r\n'])
     return b'%b %b HTTP/1.1\r\nHost: x\r\n%b%b' % (method, target, upgrade, rest), (method, target, body)
 

@@ -58,8 +58,24 @@ def test_every_verb_explains_itself_and_help_lists_them(capsys: pytest.CaptureFi
     with pytest.raises(SystemExit):
         main(['help'])
     listed = capsys.readouterr().out
-    for verb in ('status', 'members', 'get', 'put', 'del', 'watch', 'txn', 'lease', 'compact', 'defrag', 'snapshot',
-                 'move-leader', 'alarm', 'recover', 'usage', 'hash'):  # fmt: skip
+    for verb in (
+        'status',
+        'members',
+        'get',
+        'put',
+        'del',
+        'watch',
+        'txn',
+        'lease',
+        'compact',
+        'defrag',
+        'snapshot',
+        'move-leader',
+        'alarm',
+        'recover',
+        'usage',
+        'hash',
+    ):
         assert f'    {verb}' in listed
         with pytest.raises(SystemExit) as done:
             main([verb, '--help'])

@@ -34,7 +34,7 @@ commands = st.lists(
         st.tuples(st.just(Action.COMPACT), st.integers(0, 20)),
     ),
     max_size=25,
-)  # fmt: skip
+)
 
 
 @settings(max_examples=60, deadline=None)

@@ -197,12 +197,22 @@ def lived_in() -> Machine:
     """A store with something of everything, and with a compaction that has removed the first versions."""
     machine = raised()
     for command in (
-        (Action.GRANT, -(1 << 63), 60), (Action.GRANT, 7, 30), (Action.CHECKPOINT, [[7, 20]]),
-        (Action.PUT, LONG + b'b', b'1', 7), (Action.PUT, LONG + b'b', b'2', -(1 << 63)), (Action.PUT, b'gone', b''),
-        (Action.DELETE, b'gone'), (Action.COMPACT, 5), (Action.PUT, LONG + b'a', b'3', 7), (Action.PUT, b'l', b'4'),
-        (Action.DELETE, LONG + b'a'), (Action.AUTH, 'add user', LONG.decode(), b'hash'), (Action.AUTH, 'add role', 'r'),
-        (Action.AUTH, 'grant permission', 'r', 1, b'a', b'b'), (Action.AUTH, 'grant role', LONG.decode(), 'r'),
-    ):  # fmt: skip
+        (Action.GRANT, -(1 << 63), 60),
+        (Action.GRANT, 7, 30),
+        (Action.CHECKPOINT, [[7, 20]]),
+        (Action.PUT, LONG + b'b', b'1', 7),
+        (Action.PUT, LONG + b'b', b'2', -(1 << 63)),
+        (Action.PUT, b'gone', b''),
+        (Action.DELETE, b'gone'),
+        (Action.COMPACT, 5),
+        (Action.PUT, LONG + b'a', b'3', 7),
+        (Action.PUT, b'l', b'4'),
+        (Action.DELETE, LONG + b'a'),
+        (Action.AUTH, 'add user', LONG.decode(), b'hash'),
+        (Action.AUTH, 'add role', 'r'),
+        (Action.AUTH, 'grant permission', 'r', 1, b'a', b'b'),
+        (Action.AUTH, 'grant role', LONG.decode(), 'r'),
+    ):
         assert machine.do(*command)[0] == 0
     machine.fsm.store.sweep()
     return machine

@@ -54,9 +54,12 @@ def test_a_configuration_becomes_nodes_and_options():
     ]
     assert found.release == '1.35'
     assert found.options == {
-        'published': ('127.0.0.1:8080:80/tcp', '127.0.0.1:5353:53/udp'), 'mounts': ('/a:/b:ro',),
-        'port_base': 7440, 'pod_range': '10.9.0.0/16', 'service_range': None,
-    }  # fmt: skip
+        'published': ('127.0.0.1:8080:80/tcp', '127.0.0.1:5353:53/udp'),
+        'mounts': ('/a:/b:ro',),
+        'port_base': 7440,
+        'pod_range': '10.9.0.0/16',
+        'service_range': None,
+    }
 
 
 def test_a_single_node_takes_pods_and_the_flag_replaces_its_image():

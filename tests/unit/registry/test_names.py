@@ -124,8 +124,9 @@ def test_mirrors_come_first_and_only_local_and_named_hosts_do_without_tls():
 def test_several_authentication_challenges_may_stand_in_one_header():
     header = 'Basic realm="a, b", Bearer realm="https://auth.io/token",service=s,scope="repository:x:pull,push"'
     assert challenges([header, 'Negotiate']) == [
-        Challenge('basic', 'a, b'), Challenge('bearer', 'https://auth.io/token', 's', 'repository:x:pull,push'),
-    ]  # fmt: skip
+        Challenge('basic', 'a, b'),
+        Challenge('bearer', 'https://auth.io/token', 's', 'repository:x:pull,push'),
+    ]
 
 
 @pytest.mark.parametrize(

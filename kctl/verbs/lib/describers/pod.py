@@ -198,16 +198,19 @@ def _conditions(page: Page, status: Obj) -> None:
 
 
 _VOLUMES: Mapping[str, tuple[str, tuple[tuple[str, str], ...]]] = {
-    'emptyDir': ('EmptyDir (a temporary directory that shares a pod\'s lifetime)',
-                 (('Medium', 'medium'), ('SizeLimit', 'sizeLimit'))),
+    'emptyDir': (
+        "EmptyDir (a temporary directory that shares a pod's lifetime)",
+        (('Medium', 'medium'), ('SizeLimit', 'sizeLimit')),
+    ),
     'hostPath': ('HostPath (bare host directory volume)', (('Path', 'path'), ('HostPathType', 'type'))),
     'configMap': ('ConfigMap (a volume populated by a ConfigMap)', (('Name', 'name'), ('Optional', 'optional'))),
     'secret': ('Secret (a volume populated by a Secret)', (('SecretName', 'secretName'), ('Optional', 'optional'))),
     'persistentVolumeClaim': (
         'PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same namespace)',
-        (('ClaimName', 'claimName'), ('ReadOnly', 'readOnly'))),
+        (('ClaimName', 'claimName'), ('ReadOnly', 'readOnly')),
+    ),
     'projected': ('Projected (a volume that contains injected data from multiple sources)', ()),
-}  # fmt: skip
+}
 
 
 def _volumes(page: Page, spec: Obj, level: int) -> None:

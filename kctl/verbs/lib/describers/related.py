@@ -22,9 +22,10 @@ def events_of_node(session: Session, obj: Obj) -> list[Obj]:
     """The events about a Node. A kubelet refers to its node by name where others use the uid."""
     meta = obj['metadata']
     found = [
-        e for uid in (meta.get('uid', ''), meta['name'])
+        e
+        for uid in (meta.get('uid', ''), meta['name'])
         for e in _events(session, None, {'involvedObject.name': meta['name'], 'involvedObject.uid': uid})
-    ]  # fmt: skip
+    ]
     return list({e['metadata'].get('uid') or id(e): e for e in found}.values())
 
 

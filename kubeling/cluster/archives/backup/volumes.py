@@ -68,10 +68,13 @@ class Fleet:
         for local in filter(has_data, self._list(LOCALVOLUMES)):
             name, spec = name_of(local), local['spec']
             self.volumes[name] = Volume(
-                name=name, owner=claim_key(persistent.get(name, {})) or spec.get('owner', ''), store=spec['store'],
-                nodes=sorted(stores.get(spec['store'], ()), key=spec['nodeName'].__ne__), size=spec['size'],
+                name=name,
+                owner=claim_key(persistent.get(name, {})) or spec.get('owner', ''),
+                store=spec['store'],
+                nodes=sorted(stores.get(spec['store'], ()), key=spec['nodeName'].__ne__),
+                size=spec['size'],
                 snapshot=spec.get('snapshot', False),
-            )  # fmt: skip
+            )
 
     def _list(self, resource: Resource) -> list[Obj]:
         try:

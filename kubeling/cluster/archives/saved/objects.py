@@ -28,14 +28,26 @@ ROOM_MAX = 2 << 30
 ANONYMOUS = ('ranges',)
 """The stored values that are no API objects, and have no uid."""
 _UID = re.compile(r'[-0-9A-Za-z]{1,64}')
-_TRANSIENT = frozenset({
-    'events', 'historynotes', 'masterleases', 'release', 'certificates.k8s.io/podcertificaterequests',
-})  # fmt: skip
-_OWN = frozenset(REGISTRY + key for key in (
-    'configmaps/kube-public/cluster-info', 'configmaps/kube-system/extension-apiserver-authentication',
-    'endpoints/default/kubernetes', 'endpoints/kube-system/kube-dns',
-    'discovery.k8s.io/endpointslices/default/kubernetes', 'networking.k8s.io/servicecidrs/kubernetes',
-))  # fmt: skip
+_TRANSIENT = frozenset(
+    {
+        'events',
+        'historynotes',
+        'masterleases',
+        'release',
+        'certificates.k8s.io/podcertificaterequests',
+    }
+)
+_OWN = frozenset(
+    REGISTRY + key
+    for key in (
+        'configmaps/kube-public/cluster-info',
+        'configmaps/kube-system/extension-apiserver-authentication',
+        'endpoints/default/kubernetes',
+        'endpoints/kube-system/kube-dns',
+        'discovery.k8s.io/endpointslices/default/kubernetes',
+        'networking.k8s.io/servicecidrs/kubernetes',
+    )
+)
 """Objects with the cluster's addresses or authority, which each cluster writes for itself."""
 
 

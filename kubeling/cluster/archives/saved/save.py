@@ -125,11 +125,22 @@ class _Saving:
         settings = {name: getattr(layout, name) for name in Settings.model_fields}
         settings |= {'stores': layout.stores or 3, 'devices': [one for one in layout.devices if '/' not in one]}
         index = {
-            'kubeling': __version__, 'time': env.clock.wall(), 'architecture': architecture(), 'revision': revision,
-            'choice': choice, 'settings': settings, 'options': machine_options(layout), 'ranges': Ranges.of(layout),
-            'authority': self._authority(), 'store': self._store.id(), 'objects': part, 'volumes': volumes, **images,
-            'registry_port': layout.address('registry', 1)[1], 'serving': sorted({*map(served_by, slices)} - {''}),
-        }  # fmt: skip
+            'kubeling': __version__,
+            'time': env.clock.wall(),
+            'architecture': architecture(),
+            'revision': revision,
+            'choice': choice,
+            'settings': settings,
+            'options': machine_options(layout),
+            'ranges': Ranges.of(layout),
+            'authority': self._authority(),
+            'store': self._store.id(),
+            'objects': part,
+            'volumes': volumes,
+            **images,
+            'registry_port': layout.address('registry', 1)[1],
+            'serving': sorted({*map(served_by, slices)} - {''}),
+        }
         file.finish(self.fd, index)
         manifests = [n for n in range(1, layout.nodes + 1) if env.disk.listdir(layout.manifests(n))]
         self.notes += (f'The static pods of {layout.manifests(n)} are not in the file.' for n in manifests)

@@ -176,9 +176,12 @@ class Origin:
 
 def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:
     return consent.Inspector(
-        file.index.choice, has_processes=True, is_private=layout.is_private,
-        allows_programs=layout.machine_programs == 'allow', has_namespaces=ids_of_new_nodes() is not None,
-    )  # fmt: skip
+        file.index.choice,
+        has_processes=True,
+        is_private=layout.is_private,
+        allows_programs=layout.machine_programs == 'allow',
+        has_namespaces=ids_of_new_nodes() is not None,
+    )
 
 
 def served_by(endpoint_slice: Obj) -> str:
@@ -193,9 +196,12 @@ def served_by(endpoint_slice: Obj) -> str:
 def machine_options(layout: Layout) -> list[str]:
     """The options that name a port, a path or a server. They do not follow a file."""
     values = {
-        'publish': layout.published, 'mount': layout.mounts, 'devices': [d for d in layout.devices if '/' in d],
-        'registry-mirror': layout.registry_mirrors, 'insecure-registry': layout.insecure_registries,
-    }  # fmt: skip
+        'publish': layout.published,
+        'mount': layout.mounts,
+        'devices': [d for d in layout.devices if '/' in d],
+        'registry-mirror': layout.registry_mirrors,
+        'insecure-registry': layout.insecure_registries,
+    }
     return [f'--{option} {shown(value)}' for option, given in values.items() for value in given]
 
 

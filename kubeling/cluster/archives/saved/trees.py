@@ -77,9 +77,13 @@ def _copier(
     operation: str, fd: int, jobs: Sequence[Job], ids: Ids | None, sync: Sequence[Path]
 ) -> Iterator[subprocess.Popen[bytes]]:
     request = {
-        'operation': operation, 'fd': fd, 'ids': ids or Ids.ROOT, 'jobs': [asdict(job) for job in jobs], 'sync': sync,
+        'operation': operation,
+        'fd': fd,
+        'ids': ids or Ids.ROOT,
+        'jobs': [asdict(job) for job in jobs],
+        'sync': sync,
         'import_path': [path for path in sys.path if os.path.isabs(path)],
-    }  # fmt: skip
+    }
     pipe, argv = subprocess.PIPE, [sys.executable, '-I', '-S', PROGRAM]
     with subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, pass_fds=[fd]) as copier:  # noqa: S603
         try:

@@ -45,10 +45,15 @@ class Controllers:
         self.api = api.model_copy(update=changes)
         """The settings of the server, which now trusts them."""
         control: dict[str, Any] = {
-            'kubeconfig': credentials(MANAGER), 'scheduler_kubeconfig': credentials(SCHEDULER), 'identity': 'envtest',
-            'controllers': COLLECTORS if switch == 'gc' else ('*',), 'scheduler': pods, 'cluster_cidr': CLUSTER_CIDR,
-            'cluster_signing_cert_file': authority.file, 'cluster_signing_key_file': folder / 'ca.key',
-        }  # fmt: skip
+            'kubeconfig': credentials(MANAGER),
+            'scheduler_kubeconfig': credentials(SCHEDULER),
+            'identity': 'envtest',
+            'controllers': COLLECTORS if switch == 'gc' else ('*',),
+            'scheduler': pods,
+            'cluster_cidr': CLUSTER_CIDR,
+            'cluster_signing_cert_file': authority.file,
+            'cluster_signing_key_file': folder / 'ca.key',
+        }
         fleet: dict[str, Any] = {'kubeconfig': credentials(SIMULATOR), 'nodes': NODES, 'pods': PODS_PER_NODE}
         self._manager, self._fleet = ControlConfig(**control), FleetConfig(**fleet) if pods else None
 

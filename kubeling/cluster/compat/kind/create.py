@@ -31,9 +31,12 @@ from kubeling.cluster.settings.layout import LOOPBACK, PRIVATE, ClusterError, La
 
 TAINT = {'key': ROLE, 'effect': 'NoSchedule'}
 FIELDS = {
-    '--publish': 'extraPortMappings', '--mount': 'extraMounts', '--port-base': 'networking.apiServerPort',
-    '--cluster-cidr': 'networking.podSubnet', '--service-cidr': 'networking.serviceSubnet',
-}  # fmt: skip
+    '--publish': 'extraPortMappings',
+    '--mount': 'extraMounts',
+    '--port-base': 'networking.apiServerPort',
+    '--cluster-cidr': 'networking.podSubnet',
+    '--service-cidr': 'networking.serviceSubnet',
+}
 """The fields of kind's configuration, by the options of `kctl cluster up` that errors name."""
 
 

@@ -1,5 +1,4 @@
 """Upstream's conformance tests of trust bundles and certificates in pods. The signer is the manual's."""
-# ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
 from __future__ import annotations
 
@@ -72,12 +71,23 @@ async def test_a_bundle_is_mounted_by_its_name(world: World) -> None:
     await mounts(world, 'missing', trusted(name='does-not-exist.at.all', optional=True), [])
 
 
-@pytest.mark.parametrize(('selector', 'found'), [
-    case(f'{BY_LABELS} can combine multiple CTBs with signer name and label selector', {'matchLabels': {'signer.alive': 'true'}}, (1, 2, 3)),
-    case(f'{BY_LABELS} can combine all signer CTBs with an empty label selector', {}, (0, 1, 2, 3, 6, 7, 8, 9)),
-    case(f'{BY_LABELS} should start if only signer name and nil label selector + optional=true', None, ()),
-    case(f'{BY_LABELS} should start if only signer name and explicit label selector matches nothing + optional=true', {'matchLabels': {'thismatches': 'nothing'}}, ()),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('selector', 'found'),
+    [
+        case(
+            f'{BY_LABELS} can combine multiple CTBs with signer name and label selector',
+            {'matchLabels': {'signer.alive': 'true'}},
+            (1, 2, 3),
+        ),
+        case(f'{BY_LABELS} can combine all signer CTBs with an empty label selector', {}, (0, 1, 2, 3, 6, 7, 8, 9)),
+        case(f'{BY_LABELS} should start if only signer name and nil label selector + optional=true', None, ()),
+        case(
+            f'{BY_LABELS} should start if only signer name and explicit label selector matches nothing + optional=true',
+            {'matchLabels': {'thismatches': 'nothing'}},
+            (),
+        ),
+    ],
+)
 @together
 async def test_bundles_are_mounted_by_signer_and_labels(world: World, selector: Any, found: tuple[int, ...]) -> None:
     anchors = await ten_bundles(world)
@@ -85,9 +95,13 @@ async def test_bundles_are_mounted_by_signer_and_labels(world: World, selector: 
     await mounts(world, 'p', source, [anchors[n] for n in found])
 
 
-@pytest.mark.parametrize('name', [
-    case(f'{NO_START} no trust bundle matches query', ''), case(f'{NO_START} the configured CTB does not exist', 'does-not-exist'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    'name',
+    [
+        case(f'{NO_START} no trust bundle matches query', ''),
+        case(f'{NO_START} the configured CTB does not exist', 'does-not-exist'),
+    ],
+)
 @together
 async def test_a_pod_waits_for_a_bundle_that_is_not_optional(world: World, name: str) -> None:
     await ten_bundles(world)
@@ -140,10 +154,21 @@ async def test_the_bundle_of_the_api_server_is_published_and_restored(world: Wor
     await until(listing, lambda found: [b['spec'] for b in found.items] == [held['spec']], **PATIENTLY)
 
 
-@pytest.mark.parametrize(('asked', 'lifetime_s'), [
-    case(f'{LIFETIMES} should issue certificate with default life time (24h) when MaxExpirationSeconds is not set', None, 86400),
-    case(f'{LIFETIMES} should issue certificate with specified duration (1h) when MaxExpirationSeconds is set', 3600, 3600),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('asked', 'lifetime_s'),
+    [
+        case(
+            f'{LIFETIMES} should issue certificate with default life time (24h) when MaxExpirationSeconds is not set',
+            None,
+            86400,
+        ),
+        case(
+            f'{LIFETIMES} should issue certificate with specified duration (1h) when MaxExpirationSeconds is set',
+            3600,
+            3600,
+        ),
+    ],
+)
 @together
 async def test_a_certificate_has_the_lifetime_that_the_pod_asks_for(world: World, asked: Any, lifetime_s: int) -> None:
     source = own(signer_of(world), maxExpirationSeconds=asked, certificateChainPath='chain')
@@ -154,10 +179,21 @@ async def test_a_certificate_has_the_lifetime_that_the_pod_asks_for(world: World
     assert (leaf.not_valid_after_utc - leaf.not_valid_before_utc).total_seconds() == lifetime_s
 
 
-@pytest.mark.parametrize(('asked', 'why'), [
-    case(f'{LIFETIMES} should reject pod creation when MaxExpirationSeconds exceeds maximum (91d)', 91 * 86400 + 1, '<= 7862400'),
-    case(f'{LIFETIMES} should reject pod creation when MaxExpirationSeconds is less than minimum (1h)', 3599, '>= 3600'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('asked', 'why'),
+    [
+        case(
+            f'{LIFETIMES} should reject pod creation when MaxExpirationSeconds exceeds maximum (91d)',
+            91 * 86400 + 1,
+            '<= 7862400',
+        ),
+        case(
+            f'{LIFETIMES} should reject pod creation when MaxExpirationSeconds is less than minimum (1h)',
+            3599,
+            '>= 3600',
+        ),
+    ],
+)
 @together
 async def test_a_pod_cannot_ask_for_any_lifetime(world: World, asked: int, why: str) -> None:
     with pytest.raises(ApiError, match=f'if provided, maxExpirationSeconds must be {why}'):
@@ -170,10 +206,13 @@ class Overriding(Signer):
         return f'spiffe://cluster.local{path}' if path else super().identity(request)
 
 
-@pytest.mark.parametrize('path', [
-    case('Projected PodCertificate should allow server and client pods to establish an mTLS connection', ''),
-    case('Projected PodCertificate should honor UserAnnotations for SPIFFE URI path', '/custom-workload'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    'path',
+    [
+        case('Projected PodCertificate should allow server and client pods to establish an mTLS connection', ''),
+        case('Projected PodCertificate should honor UserAnnotations for SPIFFE URI path', '/custom-workload'),
+    ],
+)
 @together
 async def test_two_pods_prove_their_identities_to_each_other(world: World, path: str) -> None:
     notes = {'spiffe/path-overriding': path} if path else {}

@@ -56,10 +56,20 @@ async def test_a_whole_secret_becomes_the_environment(world: World) -> None:
 @pytest.mark.parametrize(
     'kind',
     [
-        pytest.param('configMapRef', marks=conformance('[sig-node] ConfigMap should be consumable as environment variable names with various prefixes [Conformance]')),
-        pytest.param('secretRef', marks=conformance('[sig-node] Secrets should be consumable as environment variable names variable names with various prefixes [Conformance]')),
+        pytest.param(
+            'configMapRef',
+            marks=conformance(
+                '[sig-node] ConfigMap should be consumable as environment variable names with various prefixes [Conformance]'
+            ),
+        ),
+        pytest.param(
+            'secretRef',
+            marks=conformance(
+                '[sig-node] Secrets should be consumable as environment variable names variable names with various prefixes [Conformance]'
+            ),
+        ),
     ],
-)  # fmt: skip
+)
 @together
 async def test_variables_get_any_printable_prefix(world: World, kind: str) -> None:
     data, prefixes = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}, ('', '1-', '$_-', 'ABC_', '#@!')
@@ -110,17 +120,19 @@ async def test_the_downward_api_gives_a_pod_its_own_fields(world: World, field: 
             {'requests': {'cpu': '250m', 'memory': '32Mi'}, 'limits': {'cpu': '1250m', 'memory': '64Mi'}},
             {'limits.cpu': '2', 'limits.memory': str(64 << 20), 'requests.cpu': '1', 'requests.memory': str(32 << 20)},
             marks=conformance(
-                DOWNWARD + "container's limits.cpu/memory and requests.cpu/memory as env vars [NodeConformance] [Conformance]"
+                DOWNWARD
+                + "container's limits.cpu/memory and requests.cpu/memory as env vars [NodeConformance] [Conformance]"
             ),
         ),
         pytest.param(
-            {}, {'limits.cpu': '', 'limits.memory': ''},
+            {},
+            {'limits.cpu': '', 'limits.memory': ''},
             marks=conformance(
                 DOWNWARD + 'default limits.cpu/memory from node allocatable [NodeConformance] [Conformance]'
             ),
         ),
     ],
-)  # fmt: skip
+)
 @together
 async def test_the_downward_api_gives_a_container_its_resources(
     world: World, resources: Obj, expected: dict[str, str]

@@ -1,5 +1,4 @@
 """Upstream's conformance tests of the node: lifecycle hooks and probes."""
-# ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
 from __future__ import annotations
 
@@ -90,11 +89,19 @@ async def until_serves(url: str) -> None:
 QUICK = {'periodSeconds': 1, 'failureThreshold': 1, 'timeoutSeconds': 5}
 PROBING = '[sig-node] Probing container '
 LIVE: dict[str, tuple[Obj, list[str], Obj]] = {
-    'exec "cat /tmp/health"': ({'exec': {'command': ['cat', 'health']}}, ['sh', '-c', 'echo ok > health; sleep {s}; rm health; sleep 1000'], {}),
+    'exec "cat /tmp/health"': (
+        {'exec': {'command': ['cat', 'health']}},
+        ['sh', '-c', 'echo ok > health; sleep {s}; rm health; sleep 1000'],
+        {},
+    ),
     '/healthz http': ({'httpGet': {'path': '/healthz', 'port': 8080}}, [], {'image': 'agnhost', 'args': ['{http}']}),
-    'GRPC': ({'grpc': {'port': 5000}}, [], {'image': 'agnhost', 'args': ['grpc-health-checking', '--delay-unhealthy-sec={grpc}']}),
+    'GRPC': (
+        {'grpc': {'port': 5000}},
+        [],
+        {'image': 'agnhost', 'args': ['grpc-health-checking', '--delay-unhealthy-sec={grpc}']},
+    ),
     'tcp:8080': ({'tcpSocket': {'port': 8080}}, [], {'image': 'agnhost', 'args': ['netexec', '--http-port=8080']}),
-}  # fmt: skip
+}
 
 
 def live(kind: str, *, fails: bool) -> Obj:
@@ -126,11 +133,27 @@ def live(kind: str, *, fails: bool) -> Obj:
 @pytest.mark.parametrize(
     'kind',
     [
-        pytest.param('/healthz http', marks=conformance(PROBING + 'should be restarted with a /healthz http liveness probe [NodeConformance] [Conformance]')),
-        pytest.param('GRPC', marks=conformance(PROBING + 'should be restarted with a GRPC liveness probe [NodeConformance] [Conformance]')),
-        pytest.param('exec "cat /tmp/health"', marks=conformance(PROBING + 'should be restarted with a exec "cat /tmp/health" liveness probe [NodeConformance] [Conformance]')),
+        pytest.param(
+            '/healthz http',
+            marks=conformance(
+                PROBING + 'should be restarted with a /healthz http liveness probe [NodeConformance] [Conformance]'
+            ),
+        ),
+        pytest.param(
+            'GRPC',
+            marks=conformance(
+                PROBING + 'should be restarted with a GRPC liveness probe [NodeConformance] [Conformance]'
+            ),
+        ),
+        pytest.param(
+            'exec "cat /tmp/health"',
+            marks=conformance(
+                PROBING
+                + 'should be restarted with a exec "cat /tmp/health" liveness probe [NodeConformance] [Conformance]'
+            ),
+        ),
     ],
-)  # fmt: skip
+)
 @pytest.mark.needs('userns')
 @together
 async def test_a_failed_liveness_probe_restarts_the_container(world: World, kind: str) -> None:
@@ -142,10 +165,15 @@ async def test_a_failed_liveness_probe_restarts_the_container(world: World, kind
 @pytest.mark.parametrize(
     'kind',
     [
-        pytest.param(kind, marks=conformance(f'{PROBING}should *not* be restarted with a {kind} liveness probe [NodeConformance] [Conformance]'))
+        pytest.param(
+            kind,
+            marks=conformance(
+                f'{PROBING}should *not* be restarted with a {kind} liveness probe [NodeConformance] [Conformance]'
+            ),
+        )
         for kind in LIVE
     ],
-)  # fmt: skip
+)
 @pytest.mark.needs('userns')
 @together
 async def test_a_passing_liveness_probe_restarts_nothing(world: World, kind: str) -> None:
@@ -162,8 +190,12 @@ async def test_a_passing_liveness_probe_restarts_nothing(world: World, kind: str
 @together
 async def test_the_restart_count_only_increases(world: World) -> None:
     await world.create(
-        'p', 'sleep', '1000', container={'livenessProbe': {'exec': {'command': ['false']}, **QUICK}}, restartPolicy='Always'
-    )  # fmt: skip
+        'p',
+        'sleep',
+        '1000',
+        container={'livenessProbe': {'exec': {'command': ['false']}, **QUICK}},
+        restartPolicy='Always',
+    )
     counts = [0]
     async with asyncio.timeout(WITHIN_S), aclosing(world.states('p')) as states:
         async for pod in states:

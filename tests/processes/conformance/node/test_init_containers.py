@@ -36,14 +36,18 @@ def incomplete(pod: Obj) -> str:
     [
         pytest.param(
             'Always',
-            marks=conformance('[sig-node] InitContainer [NodeConformance] should invoke init containers on a RestartAlways pod [Conformance]'),
+            marks=conformance(
+                '[sig-node] InitContainer [NodeConformance] should invoke init containers on a RestartAlways pod [Conformance]'
+            ),
         ),
         pytest.param(
             'Never',
-            marks=conformance('[sig-node] InitContainer [NodeConformance] should invoke init containers on a RestartNever pod [Conformance]'),
+            marks=conformance(
+                '[sig-node] InitContainer [NodeConformance] should invoke init containers on a RestartNever pod [Conformance]'
+            ),
         ),
     ],
-)  # fmt: skip
+)
 @together
 async def test_init_containers_run_to_their_end_first(world: World, policy: str) -> None:
     await world.create('p', 'sleep', '0.2', restartPolicy=policy, initContainers=inits('true', 'true'))

@@ -29,28 +29,46 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
     ('script', 'policy', 'phase', 'message'),
     [
         pytest.param(
-            'printf DONE; exit 1', 'FallbackToLogsOnError', 'Failed', 'DONE',
+            'printf DONE; exit 1',
+            'FallbackToLogsOnError',
+            'Failed',
+            'DONE',
             marks=conformance(
-                BLACKBOX + 'from log output if TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
+                BLACKBOX
+                + 'from log output if TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
             ),
         ),
         pytest.param(
-            'printf OK > /dev/termination-log; echo DONE', 'FallbackToLogsOnError', 'Succeeded', 'OK',
-            marks=[pytest.mark.needs('userns'), conformance(
-                BLACKBOX + 'from file when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
-            )],
+            'printf OK > /dev/termination-log; echo DONE',
+            'FallbackToLogsOnError',
+            'Succeeded',
+            'OK',
+            marks=[
+                pytest.mark.needs('userns'),
+                conformance(
+                    BLACKBOX
+                    + 'from file when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
+                ),
+            ],
         ),
         pytest.param(
-            'printf OK > $KUBELING_TERMINATION_LOG', 'File', 'Succeeded', 'OK',
+            'printf OK > $KUBELING_TERMINATION_LOG',
+            'File',
+            'Succeeded',
+            'OK',
         ),
         pytest.param(
-            'printf DONE', 'FallbackToLogsOnError', 'Succeeded', None,
+            'printf DONE',
+            'FallbackToLogsOnError',
+            'Succeeded',
+            None,
             marks=conformance(
-                BLACKBOX + 'as empty when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
+                BLACKBOX
+                + 'as empty when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
             ),
         ),
     ],
-)  # fmt: skip
+)
 @together
 async def test_a_container_reports_its_termination_message(
     world: World, script: str, policy: str, phase: str, message: str | None

@@ -157,7 +157,11 @@ async def test_a_new_pod_has_generation_1_and_its_deletion_is_the_next(world: Wo
     assert (await world.client.delete(PODS, 'p', world.namespace, grace_period_s=60))['metadata']['generation'] == 2
 
 
-@conformance(GENERATION.format('issue 500 podspec updates and verify generation and observedGeneration eventually converge [MinimumKubeletVersion:1.34]'))  # fmt: skip
+@conformance(
+    GENERATION.format(
+        'issue 500 podspec updates and verify generation and observedGeneration eventually converge [MinimumKubeletVersion:1.34]'
+    )
+)
 @together
 async def test_a_node_catches_up_with_500_generations(world: World) -> None:
     await world.create('p', image='agnhost', activeDeadlineSeconds=5000)

@@ -59,14 +59,35 @@ USERS = '[sig-node] Security Context '
 @pytest.mark.parametrize(
     ('pod', 'container', 'expected'),
     [
-        pytest.param({}, {'runAsUser': 65534}, '65534 ', marks=conformance(
-            USERS + 'When creating a container with runAsUser should run the container with uid 65534 [LinuxOnly] [NodeConformance] [Conformance]')),
-        pytest.param({'runAsUser': 1001, 'runAsGroup': 2002}, {}, '1001 2002', marks=conformance(
-            USERS + 'should support pod.Spec.SecurityContext.RunAsUser And pod.Spec.SecurityContext.RunAsGroup [LinuxOnly] [Conformance]')),
-        pytest.param({'runAsUser': 1}, {'runAsUser': 1001, 'runAsGroup': 2002}, '1001 2002', marks=conformance(
-            USERS + 'should support container.SecurityContext.RunAsUser And container.SecurityContext.RunAsGroup [LinuxOnly] [Conformance]')),
+        pytest.param(
+            {},
+            {'runAsUser': 65534},
+            '65534 ',
+            marks=conformance(
+                USERS
+                + 'When creating a container with runAsUser should run the container with uid 65534 [LinuxOnly] [NodeConformance] [Conformance]'
+            ),
+        ),
+        pytest.param(
+            {'runAsUser': 1001, 'runAsGroup': 2002},
+            {},
+            '1001 2002',
+            marks=conformance(
+                USERS
+                + 'should support pod.Spec.SecurityContext.RunAsUser And pod.Spec.SecurityContext.RunAsGroup [LinuxOnly] [Conformance]'
+            ),
+        ),
+        pytest.param(
+            {'runAsUser': 1},
+            {'runAsUser': 1001, 'runAsGroup': 2002},
+            '1001 2002',
+            marks=conformance(
+                USERS
+                + 'should support container.SecurityContext.RunAsUser And container.SecurityContext.RunAsGroup [LinuxOnly] [Conformance]'
+            ),
+        ),
     ],
-)  # fmt: skip
+)
 @pytest.mark.needs('root')
 @together
 async def test_a_container_runs_as_the_user_it_names(world: World, pod: Obj, container: Obj, expected: str) -> None:

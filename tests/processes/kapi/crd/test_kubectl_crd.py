@@ -35,9 +35,14 @@ def kubectl(request: pytest.FixtureRequest, kubeconfig: Path, tmp_path: Path) ->
 
 
 def test_kubectl_manages_a_custom_resource_from_creation_to_deletion(kubectl: Any, define: Any) -> None:
-    spec = {'type': 'object', 'properties': {
-        'cronSpec': {'type': 'string', 'description': 'When to run.'}, 'replicas': {'type': 'integer', 'default': 1},
-    }, 'x-kubernetes-validations': [{'rule': 'self.replicas < 100', 'message': 'too many'}]}  # fmt: skip
+    spec = {
+        'type': 'object',
+        'properties': {
+            'cronSpec': {'type': 'string', 'description': 'When to run.'},
+            'replicas': {'type': 'integer', 'default': 1},
+        },
+        'x-kubernetes-validations': [{'rule': 'self.replicas < 100', 'message': 'too many'}],
+    }
     scale = {'specReplicasPath': '.spec.replicas', 'statusReplicasPath': '.status.replicas'}
     columns = [{'name': 'Replicas', 'type': 'integer', 'jsonPath': '.spec.replicas'}]
     crd = define(spec, subresources={'status': {}, 'scale': scale}, additionalPrinterColumns=columns)

@@ -216,8 +216,10 @@ async def test_a_watch_delivers_every_change_once_and_in_order(storage: Storage)
         gone = await storage.delete(PODS + 'a/b')
         events = await take(watch, 3)
     assert [(e.rv, e.value, e.deleted) for e in events] == [
-        (made.rv, value('1'), False), (changed.rv, value('2'), False), (gone.rv, value('2'), True),
-    ]  # fmt: skip
+        (made.rv, value('1'), False),
+        (changed.rv, value('2'), False),
+        (gone.rv, value('2'), True),
+    ]
     assert [e.prev for e in events] == [None, value('1'), value('2')]
 
 

@@ -35,9 +35,11 @@ def service(name: str, address: str, *, port: int, **spec: Any) -> dict[str, Any
 def piece(name: str, *addresses: str, port: int) -> dict[str, Any]:
     labels = {'kubernetes.io/service-name': name}
     return {
-        'metadata': {'name': f'{name}-1', 'namespace': 'default', 'labels': labels}, 'addressType': 'IPv4',
-        'ports': [{'name': 'p', 'port': port}], 'endpoints': [{'addresses': [a]} for a in addresses],
-    }  # fmt: skip
+        'metadata': {'name': f'{name}-1', 'namespace': 'default', 'labels': labels},
+        'addressType': 'IPv4',
+        'ports': [{'name': 'p', 'port': port}],
+        'endpoints': [{'addresses': [a]} for a in addresses],
+    }
 
 
 def listens(ip: str, port: int) -> bool:

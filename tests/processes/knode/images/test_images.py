@@ -143,9 +143,10 @@ async def test_a_stand_in_server_answers_like_the_real_image(store, env, tmp_pat
     address = f'127.{os.getpid() % 200 + 2}.7.{port % 200 + 2}'
     image = store.find(reference)
     process = await env.processes.spawn(
-        [*image.entrypoint, *args], cwd=tmp_path,
+        [*image.entrypoint, *args],
+        cwd=tmp_path,
         env={**host_environment(), 'POD_IP': address, 'HOSTNAME': 'p', 'WEB_ROOT': str(tmp_path)},
-    )  # fmt: skip
+    )
     try:
         async with asyncio.timeout(WITHIN_S), aiohttp.ClientSession() as http:
             while True:

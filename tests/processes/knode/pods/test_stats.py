@@ -153,9 +153,11 @@ def test_the_summary_has_rates_and_their_window() -> None:
     document = summary(snapshot(), 'n', 8192)
     found = document['pods'][0]['containers'][0]
     assert found['cpu'] == {
-        'time': '2026-01-02T00:00:00Z', 'usageCoreNanoSeconds': 5 * NS, 'usageNanoCores': NS // 2,
+        'time': '2026-01-02T00:00:00Z',
+        'usageCoreNanoSeconds': 5 * NS,
+        'usageNanoCores': NS // 2,
         'windowSeconds': 10.0,
-    }  # fmt: skip
+    }
     assert found['memory']['workingSetBytes'] == 4096
     assert document['node']['memory']['availableBytes'] == 4096
 
@@ -201,10 +203,14 @@ async def test_the_summary_tells_what_pods_have_written_where(rig: Any, tmp_path
     assert {name.partition('{')[0]: value for name, value in figures.items() if claim in name} == {
         f'kubelet_volume_stats_{name}': claimed[field]
         for name, field in (
-            ('capacity_bytes', 'capacityBytes'), ('available_bytes', 'availableBytes'), ('used_bytes', 'usedBytes'),
-            ('inodes', 'inodes'), ('inodes_free', 'inodesFree'), ('inodes_used', 'inodesUsed'),
+            ('capacity_bytes', 'capacityBytes'),
+            ('available_bytes', 'availableBytes'),
+            ('used_bytes', 'usedBytes'),
+            ('inodes', 'inodes'),
+            ('inodes_free', 'inodesFree'),
+            ('inodes_used', 'inodesUsed'),
         )
-    }  # fmt: skip
+    }
     where = f'container="c",namespace="ns",pod="p",uid="{handle.uid}"'
     assert figures[f'kubelet_container_log_filesystem_used_bytes{{{where}}}'] >= 20_000
 
@@ -222,14 +228,21 @@ def test_network_counters_are_those_of_the_kernel(monkeypatch: pytest.MonkeyPatc
     files = {'/proc/net/dev': DEV, '/proc/net/route': ROUTES}
     monkeypatch.setattr('knode.pods.stats.network.host.read_file', lambda path: files[path].encode())
     assert network.interfaces() == [
-        network.Interface('eth0', 10, 20, 30, 40, 50, 60, 70, 80), network.Interface('wlan0', 1, 2, 3, 4, 5, 6, 7, 8),
-    ]  # fmt: skip
+        network.Interface('eth0', 10, 20, 30, 40, 50, 60, 70, 80),
+        network.Interface('wlan0', 1, 2, 3, 4, 5, 6, 7, 8),
+    ]
     text = exposed(CadvisorMetrics(snapshot, 2, 8192))
     where = 'container="",id="/",image="",interface="eth0",name="",namespace="",pod=""'
     for name, value in (
-        ('receive_bytes', 10), ('receive_packets', 20), ('receive_errors', 30), ('receive_packets_dropped', 40),
-        ('transmit_bytes', 50), ('transmit_packets', 60), ('transmit_errors', 70), ('transmit_packets_dropped', 80),
-    ):  # fmt: skip
+        ('receive_bytes', 10),
+        ('receive_packets', 20),
+        ('receive_errors', 30),
+        ('receive_packets_dropped', 40),
+        ('transmit_bytes', 50),
+        ('transmit_packets', 60),
+        ('transmit_errors', 70),
+        ('transmit_packets_dropped', 80),
+    ):
         assert f'container_network_{name}_total{{{where}}} {value}.0' in text, text
 
 
@@ -245,13 +258,22 @@ def exposed_figures(collector: Any) -> dict[str, float]:
 
 
 def test_pods_are_counted_by_their_lifecycle_state() -> None:
-    working = {('sync', 'desired', ''): 4, ('terminating', 'orphan', ''): 2, ('terminated', 'desired', ''): 1,
-               ('sync', 'desired', 'true'): 3}  # fmt: skip
+    working = {
+        ('sync', 'desired', ''): 4,
+        ('terminating', 'orphan', ''): 2,
+        ('terminated', 'desired', ''): 1,
+        ('sync', 'desired', 'true'): 3,
+    }
     found = exposed_figures(AgentMetrics('n', lambda: Counts(9, 8, 7, 6, working)))
     assert found['kubelet_working_pods{config="orphan",lifecycle="terminating",static=""}'] == 2
     assert found['kubelet_working_pods{config="orphan",lifecycle="sync",static="true"}'] == 0
-    names = ('kubelet_desired_pods{static=""}', 'kubelet_desired_pods{static="true"}', 'kubelet_mirror_pods',
-             'kubelet_active_pods{static=""}', 'kubelet_managed_ephemeral_containers')  # fmt: skip
+    names = (
+        'kubelet_desired_pods{static=""}',
+        'kubelet_desired_pods{static="true"}',
+        'kubelet_mirror_pods',
+        'kubelet_active_pods{static=""}',
+        'kubelet_managed_ephemeral_containers',
+    )
     assert [found[name] for name in names] == [5, 3, 3, 4, 6]
 
 

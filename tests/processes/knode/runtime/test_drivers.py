@@ -49,9 +49,15 @@ class Subject:
     async def start(self, handle: Handle, name: str, attempt: int = 0) -> Record:
         container_id = f'{self._root.name}-{handle.uid}-{name}-{attempt}'
         spec = ContainerSpec(
-            container_id, name, attempt, COMMANDS[name], {'PATH': '/usr/bin:/bin', MARK: container_id},
-            handle.directory, f'{handle.directory}/logs/{name}/{attempt}.log', facts=Facts(image='x'),
-        )  # fmt: skip
+            container_id,
+            name,
+            attempt,
+            COMMANDS[name],
+            {'PATH': '/usr/bin:/bin', MARK: container_id},
+            handle.directory,
+            f'{handle.directory}/logs/{name}/{attempt}.log',
+            facts=Facts(image='x'),
+        )
         record = await self.driver.start(handle, spec)
         if name == 'stubborn' and isinstance(self.driver, ProcessDriver):
             await until(Path(record.log).exists)  # it is deaf from its first word on
@@ -194,8 +200,10 @@ async def test_a_node_lists_the_features_of_its_runtime_handlers(env):
     told = features(drivers)
     can = drivers['process'].capabilities
     assert {h['name']: h['features']['recursiveReadOnlyMounts'] for h in told['runtimeHandlers']} == {
-        '': can.isolates_fs, 'process': can.isolates_fs, 'simulated': False,
-    }  # fmt: skip
+        '': can.isolates_fs,
+        'process': can.isolates_fs,
+        'simulated': False,
+    }
     assert told['features'] == {'supplementalGroupsPolicy': can.change_user}
     for driver in drivers.values():
         await driver.close()

@@ -27,9 +27,14 @@ async def test_a_mount_path_exists_inside_the_container_and_not_on_the_host(rig,
         (source / 'key').write_text('hello')
         command = f'cat {target}/key; ls /etc/passwd /dev/null; touch {target}/new'
     r = await rig.start(
-        handle, 'sh', '-c', command, cwd=str(tmp_path), mounts=(Mount(str(source), target, read_only=True),),
+        handle,
+        'sh',
+        '-c',
+        command,
+        cwd=str(tmp_path),
+        mounts=(Mount(str(source), target, read_only=True),),
         staging=str(tmp_path / 'staging'),
-    )  # fmt: skip
+    )
     assert r.message == ''
     done = await eventually(lambda: (x := rig.record(handle, r.id)).finished_ns and x)
     text = Path(r.log).read_text()
@@ -83,9 +88,13 @@ async def test_a_covered_directory_shows_devices_files_and_sockets_with_few_moun
         before = len(Path('/proc/self/mountinfo').read_text().splitlines())
         command = f'touch /dev/new; exec {sys.executable} {tmp_path}/look.py {covered} {before}'
         r = await rig.start(
-            handle, 'sh', '-c', command, mounts=tuple(Mount(str(tmp_path / 'data'), t) for t in targets),
+            handle,
+            'sh',
+            '-c',
+            command,
+            mounts=tuple(Mount(str(tmp_path / 'data'), t) for t in targets),
             staging=str(tmp_path / 'staging'),
-        )  # fmt: skip
+        )
         await eventually(lambda: rig.record(handle, r.id).finished_ns)
     lines = [line.split(' ', 3)[3] for line in Path(r.log).read_text().splitlines()]
     assert lines == ['True True True True', 'True True', 'True', 'hello False', 'True']
@@ -102,9 +111,12 @@ async def test_a_mount_path_may_contain_symlinks_and_parent_references(rig, even
     (tmp_path / 'way' / 'nowhere').symlink_to(tmp_path / 'missing' / 'deep')
     targets = [str(tmp_path / 'way' / t) for t in ('there//a/./b', 'nowhere/c', 'gone/../d')]
     r = await rig.start(
-        handle, 'cat', *(f'{t}/key' for t in (*targets[:2], tmp_path / 'way' / 'd')),
-        mounts=tuple(Mount(str(tmp_path / 'data'), t) for t in targets), staging=str(tmp_path / 'staging'),
-    )  # fmt: skip
+        handle,
+        'cat',
+        *(f'{t}/key' for t in (*targets[:2], tmp_path / 'way' / 'd')),
+        mounts=tuple(Mount(str(tmp_path / 'data'), t) for t in targets),
+        staging=str(tmp_path / 'staging'),
+    )
     assert r.message == ''
     done = await eventually(lambda: (x := rig.record(handle, r.id)).finished_ns and x)
     assert (done.exit_code, Path(r.log).read_text().count('hello')) == (0, 3)

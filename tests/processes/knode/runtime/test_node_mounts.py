@@ -23,10 +23,13 @@ async def root(env, tmp_path):
         (tmp_path / name).mkdir(parents=True)
     (tmp_path / 'corp.crt').write_text('corp')
     mounts = (
-        f'{tmp_path}/corp.crt:/usr/share/zoneinfo/corp.pem', f'{tmp_path}/corp.crt:/usr/sbin/new/deep/corp.pem',
-        f'{tmp_path}/src:/src:ro', f'{tmp_path}/corp.crt:/src/one', f'{tmp_path}/corp.crt:/src/two',
+        f'{tmp_path}/corp.crt:/usr/share/zoneinfo/corp.pem',
+        f'{tmp_path}/corp.crt:/usr/sbin/new/deep/corp.pem',
+        f'{tmp_path}/src:/src:ro',
+        f'{tmp_path}/corp.crt:/src/one',
+        f'{tmp_path}/corp.crt:/src/two',
         f'{tmp_path}/src:/etc/passwd',
-    )  # fmt: skip
+    )
     config = NodeConfig(
         name='n', kubeconfig='/dev/null', data_dir=tmp_path / 'node', pod_network='private', node_mounts=mounts
     )

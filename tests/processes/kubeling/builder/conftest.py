@@ -59,9 +59,14 @@ class Project:
     @contextmanager
     def start(self, *words, stdin=None):
         process = subprocess.Popen(
-            [*self.prefix, sys.executable, '-m', 'kctl', 'image', *words], cwd=self.context, env=self.env,
-            stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        )  # fmt: skip
+            [*self.prefix, sys.executable, '-m', 'kctl', 'image', *words],
+            cwd=self.context,
+            env=self.env,
+            stdin=stdin,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
         with process:
             try:
                 yield process

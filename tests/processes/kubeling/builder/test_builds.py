@@ -47,20 +47,49 @@ COPY --chown=5 --chmod=u=rwX,go= folder /v/w
 def test_files_get_the_owners_that_commands_and_flags_give_them(project):
     project.write({'folder/inner/file': ''})
     image = project.build(OWNERS)
-    assert image.below('/t') == image.below('/u') == {
-        'plain': '0:0 644', 'given': '101:102 644', 'second': '101:102 644', 'setuid': '5:0 755', 'tree': '999:0 755',
-        'tree/deep': '999:0 755', 'moved': '7:8 777', 'pipe': '7:8 644', 'copied': '101:102 644', 'fresh': '0:0 644',
-        'shadow': '0:42 640', 'owned-link': '101:101 777', 'out': '0:0 755', 'out/given': '101:102 644',
-        'home': '1000:0 755', 'home/d': '1000:1000 755', 'home/l': '1000:1000 777', 'home/groups': '1000:1000 644',
-        'made': '1000:1000 755', 'made/file': '1000:1000 644',
-    }  # fmt: skip
+    assert (
+        image.below('/t')
+        == image.below('/u')
+        == {
+            'plain': '0:0 644',
+            'given': '101:102 644',
+            'second': '101:102 644',
+            'setuid': '5:0 755',
+            'tree': '999:0 755',
+            'tree/deep': '999:0 755',
+            'moved': '7:8 777',
+            'pipe': '7:8 644',
+            'copied': '101:102 644',
+            'fresh': '0:0 644',
+            'shadow': '0:42 640',
+            'owned-link': '101:101 777',
+            'out': '0:0 755',
+            'out/given': '101:102 644',
+            'home': '1000:0 755',
+            'home/d': '1000:1000 755',
+            'home/l': '1000:1000 777',
+            'home/groups': '1000:1000 644',
+            'made': '1000:1000 755',
+            'made/file': '1000:1000 644',
+        }
+    )
     assert image.below('/v') == {
-        'given': '101:101 644', 'moved': '101:101 644', 'w': '5:5 700', 'w/inner': '5:5 700', 'w/inner/file': '5:5 600',
-    }  # fmt: skip
+        'given': '101:101 644',
+        'moved': '101:101 644',
+        'w': '5:5 700',
+        'w/inner': '5:5 700',
+        'w/inner/file': '5:5 600',
+    }
     assert image.lines('/seen') == [
-        'given 101:102', 'moved 7:8', 'pipe 7:8', 'tree/deep 999:0', 'home/d 1000:1000', 'home/l 1000:1000',
-        '/etc/shadow 0:42', '/shared/inherits 0:50',
-    ]  # fmt: skip
+        'given 101:102',
+        'moved 7:8',
+        'pipe 7:8',
+        'tree/deep 999:0',
+        'home/d 1000:1000',
+        'home/l 1000:1000',
+        '/etc/shadow 0:42',
+        '/shared/inherits 0:50',
+    ]
     assert image.lines('/t/home/groups') == ['1000 9']
     assert image.lines('/t/made/file') == ['1000', '0', 'read-only', 'denied', 'kept']
     assert image.files['/u/second'].linkname == 'u/given'
@@ -120,12 +149,22 @@ def test_mounts_are_there_for_their_step_and_leave_nothing_in_the_image(project)
     project.build(MOUNTS, *flags, '--build-arg', 'ROUND=1')
     image = project.build(MOUNTS, *flags, '--build-arg', 'ROUND=2')
     assert [line[4:] for line in project.log.splitlines() if line.startswith('  | ') and 'touch' not in line] == [
-        '**** ****', '[id]', 'a', 'literal', 'from-stage', 'read-only', 'offline',
-    ]  # fmt: skip
+        '**** ****',
+        '[id]',
+        'a',
+        'literal',
+        'from-stage',
+        'read-only',
+        'offline',
+    ]
     assert image.layers[2:] == [['owner', 'rounds'], ['proxy', 'secrets'], ['here']]
     assert [image.lines(f'/{name}') for name in ('rounds', 'owner', 'secrets', 'proxy', 'here')] == [
-        ['1', '2'], ['3'], ['token'], [str(len(secret) + 1)], ['$ROUND', '2'],
-    ]  # fmt: skip
+        ['1', '2'],
+        ['3'],
+        ['token'],
+        [str(len(secret) + 1)],
+        ['$ROUND', '2'],
+    ]
     assert (project.context / 'a').read_text() == 'a'
     stored = [path for path in project.cache.rglob('*') if path.is_file() and not path.is_symlink()]
     assert not [path for path in (*stored, project.folder / 'image.tar') if secret.encode() in path.read_bytes()]
@@ -170,14 +209,33 @@ def test_copy_and_add_take_files_only_from_the_context_and_put_them_only_into_th
     (project.context / 'absolute').symlink_to('/src/a.py')
     image = project.build(COPIES.format(checksum=digest_of(b'a')), '--build-arg', f'URL={web}')
     assert sorted(name for name in image.below('/app') if not image.files[f'/app/{name}'].isdir()) == [
-        'all/.dockerignore', 'all/absolute', 'all/files.tar.gz', 'all/files.tar.xz', 'all/logs/keep', 'all/src/a.py',
-        'all/src/b.md', 'all/src/deep/c.txt', 'fetched/a.py', 'kept/a.py', 'kept/files.tar.xz', 'python/a.py',
-        'renamed', 'rest/b.md', 'rest/deep/c.txt', 'texts/hello', 'texts/raw', 'unpacked/out', 'unpacked/up',
-    ]  # fmt: skip
+        'all/.dockerignore',
+        'all/absolute',
+        'all/files.tar.gz',
+        'all/files.tar.xz',
+        'all/logs/keep',
+        'all/src/a.py',
+        'all/src/b.md',
+        'all/src/deep/c.txt',
+        'fetched/a.py',
+        'kept/a.py',
+        'kept/files.tar.xz',
+        'python/a.py',
+        'renamed',
+        'rest/b.md',
+        'rest/deep/c.txt',
+        'texts/hello',
+        'texts/raw',
+        'unpacked/out',
+        'unpacked/up',
+    ]
     assert sorted(image.below('/parents')) == ['deep', 'deep/c.txt', 'src', 'src/a.py']
     assert [image.lines(f'/app/{name}') for name in ('renamed', 'texts/hello', 'texts/raw', 'fetched/a.py')] == [
-        ['a'], ['hello "world"'], ['$WHO'], ['a'],
-    ]  # fmt: skip
+        ['a'],
+        ['hello "world"'],
+        ['$WHO'],
+        ['a'],
+    ]
     modes = image.below('/app')
     assert [modes[name] for name in ('unpacked', 'unpacked/up', 'fetched/a.py')] == ['0:0 755', '9:0 755', '0:0 600']
     assert (image.below(str(outside)), os.listdir(outside)) == ({'x': '3:4 755'}, [])
@@ -232,8 +290,10 @@ def test_a_working_directory_that_the_layers_lack_is_created_by_the_next_command
 def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output(project):
     log = project.run(*project.words('FROM base\n\nRUN echo reason; exit 3', '-q'), code=1)
     assert log.splitlines() == [
-        '[1/1] RUN echo reason; exit 3', '  | reason', 'error: Dockerfile:3: the command failed with exit code 3',
-    ]  # fmt: skip
+        '[1/1] RUN echo reason; exit 3',
+        '  | reason',
+        'error: Dockerfile:3: the command failed with exit code 3',
+    ]
     assert not os.listdir(project.cache / 'v1/drafts')
 
 

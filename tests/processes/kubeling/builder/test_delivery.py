@@ -23,8 +23,10 @@ def test_a_base_is_pulled_once_from_a_mirror_and_a_built_image_is_found_by_its_n
     text = 'FROM own\nCOPY --from=127.0.0.1:1/lib:1 pulled copied'
     project.run(*project.words(text, *flags, '-o', 'out'))
     assert sorted(str(path.relative_to(project.context)) for path in project.context.glob('out/**/*')) == [
-        'out/1', 'out/1/copied', 'out/pulled',
-    ]  # fmt: skip
+        'out/1',
+        'out/1/copied',
+        'out/pulled',
+    ]
     monkeypatch.setenv('KUBELING_BUILD_CACHE', str(project.cache))
     with built('own:latest') as image, built('other') as other:
         assert (image.names, len(image.layers), other) == (('docker.io/library/own:latest',), 2, None)

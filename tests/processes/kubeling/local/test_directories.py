@@ -99,8 +99,11 @@ def test_only_a_new_server_refuses_machine_programs_and_the_choice_is_kept(kctl,
         return {'refuse' if '--machine-programs refuse' in flags[name] else 'allow' for name in ('api-1', 'node-1')}
 
     assert [enforced(), enforced(), enforced('--machine-programs', other), enforced()] == [
-        {first}, {first}, {other}, {other},
-    ]  # fmt: skip
+        {first},
+        {first},
+        {other},
+        {other},
+    ]
 
 
 @STARTS
@@ -110,8 +113,9 @@ def test_the_configuration_file_is_read_at_every_start_and_yields_to_flags(kctl,
     file.write_bytes(b'\xef\xbb\xbfimage-sources: registry\r\ninsecure-registry: r.test\r\nnode: {pods: 250}\r\n')
     assert kctl(start, '--config', 'my.yaml').variables['KNODE_PODS'] == '250'
     assert (Layout.load(data, ENV).image_sources, Layout.load(data, ENV).insecure_registries) == (
-        ('registry',), ('r.test',),
-    )  # fmt: skip
+        ('registry',),
+        ('r.test',),
+    )
     file.write_text('image-sources: registry\ninsecure-registry: []\nnode: {pods: 9, serialize-image-pulls: false}')
     monkeypatch.setenv('KNODE_PODS', '7')
     variables = kctl(start, '--image-sources=catalogue').variables

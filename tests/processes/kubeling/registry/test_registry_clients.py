@@ -58,9 +58,14 @@ async def test_a_node_notices_each_push_also_one_during_its_pull(served, monkeyp
 async def test_skopeo_pushes_mounts_pulls_lists_and_deletes(served, tmp_path, monkeypatch):
     async def skopeo(*argv):
         process = await asyncio.create_subprocess_exec(
-            'skopeo', '--insecure-policy', f'--registries-conf={tmp_path}/registries.conf', *argv, stdout=-1, stderr=-1,
+            'skopeo',
+            '--insecure-policy',
+            f'--registries-conf={tmp_path}/registries.conf',
+            *argv,
+            stdout=-1,
+            stderr=-1,
             env={'PATH': os.environ['PATH'], 'HOME': str(tmp_path)},
-        )  # fmt: skip
+        )
         output, errors = await process.communicate()
         assert process.returncode == 0, errors
         return output

@@ -87,8 +87,16 @@ def test_the_owners_of_an_image_that_was_unpacked_with_one_id_reach_root(run, tm
         (draft := tmp_path / name).mkdir()
         (blob := tmp_path / f'{name}.tar').write_bytes(tar(entries))
         assert 'checksum' in run(
-            unpacker.PROGRAM, 'single', operation='unpack', layers=tmp_path, draft=draft, blob=blob, bytes_max=1 << 20,
-            entries_max=10, diff_id=digest_of(tar(entries)), below=['lower'] * (name == 'upper'),
-        )  # fmt: skip
+            unpacker.PROGRAM,
+            'single',
+            operation='unpack',
+            layers=tmp_path,
+            draft=draft,
+            blob=blob,
+            bytes_max=1 << 20,
+            entries_max=10,
+            diff_id=digest_of(tar(entries)),
+            below=['lower'] * (name == 'upper'),
+        )
     expected = {'data': (999, 998, 0o755), 'data/seed': (999, 0, 0o440), 'given': (0, 0, 0o755)}
     assert owners(moved(run, tmp_path / 'upper/fs', 'layer', 'single', 'root')) == expected

@@ -119,16 +119,32 @@ SOME = {'requests': {'cpu': '500m', 'memory': '200Mi'}, 'limits': {'cpu': '1', '
 @pytest.mark.parametrize(
     ('inside', 'outside', 'given'),
     [
-        pytest.param('BestEffort', 'NotBestEffort', pod('p'), marks=conformance(
-            'ResourceQuota should verify ResourceQuota with best effort scope.')),
-        pytest.param('NotBestEffort', 'BestEffort', pod('p', SOME), marks=conformance(
-            'ResourceQuota should verify ResourceQuota with best effort scope.')),
-        pytest.param('NotTerminating', 'Terminating', pod('p', SOME), marks=conformance(
-            'ResourceQuota should verify ResourceQuota with terminating scopes.')),
-        pytest.param('Terminating', 'NotTerminating', pod('p', SOME, activeDeadlineSeconds=3600), marks=conformance(
-            'ResourceQuota should verify ResourceQuota with terminating scopes.')),
+        pytest.param(
+            'BestEffort',
+            'NotBestEffort',
+            pod('p'),
+            marks=conformance('ResourceQuota should verify ResourceQuota with best effort scope.'),
+        ),
+        pytest.param(
+            'NotBestEffort',
+            'BestEffort',
+            pod('p', SOME),
+            marks=conformance('ResourceQuota should verify ResourceQuota with best effort scope.'),
+        ),
+        pytest.param(
+            'NotTerminating',
+            'Terminating',
+            pod('p', SOME),
+            marks=conformance('ResourceQuota should verify ResourceQuota with terminating scopes.'),
+        ),
+        pytest.param(
+            'Terminating',
+            'NotTerminating',
+            pod('p', SOME, activeDeadlineSeconds=3600),
+            marks=conformance('ResourceQuota should verify ResourceQuota with terminating scopes.'),
+        ),
     ],
-)  # fmt: skip
+)
 async def test_a_scoped_quota_counts_only_the_pods_in_its_scope(admin, controllers, shows, inside, outside, given):
     await controllers('resourcequota')
     used = {'pods': '1'}

@@ -189,9 +189,9 @@ async def test_many_services_made_at_once_get_their_endpoints(admin, agent, cont
     """Upstream allows 20 s for the median of 200; here each of fewer must come within that, whatever the machine."""
     await controllers(*BOTH)
     await admin.create(PODS, listening('svc', 'many', web=80))
-    await asyncio.gather(*(
-        admin.create(SERVICES, service(f'latency-{i}', {'web': 'web'}, selector={'app': 'many'})) for i in range(40)
-    ))  # fmt: skip
+    await asyncio.gather(
+        *(admin.create(SERVICES, service(f'latency-{i}', {'web': 'web'}, selector={'app': 'many'})) for i in range(40))
+    )
 
     async def all_served() -> bool:
         served = [e for e in (await admin.list(ENDPOINTS, 'default')).items if name_of(e).startswith('latency-')]

@@ -62,8 +62,10 @@ async def test_admin_access_needs_a_label_on_the_namespace(api):
 
     refusals = [answer.json['details']['causes'][0] for answer in await writes()]
     assert [cause['field'].removesuffix('[0].adminAccess') for cause in refusals] == [
-        'spec.devices.requests', 'spec.devices.requests', 'status.allocation.devices.results',
-    ]  # fmt: skip
+        'spec.devices.requests',
+        'spec.devices.requests',
+        'status.allocation.devices.results',
+    ]
     assert all(f'requires the `{ADMIN_LABEL}: true` label' in cause['message'] for cause in refusals)
     await api.patch('/api/v1/namespaces/default', {'metadata': {'labels': {ADMIN_LABEL: 'true'}}})
     assert [answer.status for answer in await writes()] == [201, 201, 200]

@@ -47,8 +47,11 @@ def configured(root: Path, **documents: list[Obj]) -> Path:
 
 
 async def test_files_guard_the_policies_of_the_api_and_are_reloaded_while_they_are_valid(
-    serve: Any, hook: Hook, authority: Any, tmp_path: Path,  # noqa: F811
-) -> None:  # fmt: skip
+    serve: Any,
+    hook: Hook,  # noqa: F811
+    authority: Any,
+    tmp_path: Path,
+) -> None:
     label = {'expression': 'Object{metadata: Object.metadata{labels: {"a": "b"}}}'}
     rules = {'resourceRules': [{**RULE, 'operations': ['CREATE']}]}
     spec = {'matchConstraints': rules, 'mutations': [{'patchType': 'ApplyConfiguration', 'applyConfiguration': label}]}
@@ -75,9 +78,11 @@ async def test_files_guard_the_policies_of_the_api_and_are_reloaded_while_they_a
 
 
 SERVICE = {
-    'name': 'a.example.com', 'clientConfig': {'service': {'namespace': 'a', 'name': 'b'}}, 'sideEffects': 'None',
+    'name': 'a.example.com',
+    'clientConfig': {'service': {'namespace': 'a', 'name': 'b'}},
+    'sideEffects': 'None',
     'admissionReviewVersions': ['v1'],
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize(('release', 'documents', 'why'), [

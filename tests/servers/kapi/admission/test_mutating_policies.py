@@ -61,8 +61,9 @@ async def test_an_apply_configuration_is_merged_by_the_schema(api: Any):
     spec = made.json['spec']
     assert [(c['name'], c['restartPolicy']) for c in spec['initContainers']] == [('mesh-proxy', 'Always')]
     assert [(c['name'], c['image'], c['imagePullPolicy']) for c in spec['containers']] == [
-        ('a', 'i', 'Never'), ('b', 'j', 'Never'),
-    ]  # fmt: skip
+        ('a', 'i', 'Never'),
+        ('b', 'j', 'Never'),
+    ]
     assert spec['containers'][0]['env'] == [{'name': 'E', 'value': '1'}]
     assert spec['initContainers'][0]['terminationMessagePath'] == '/dev/termination-log'
 
@@ -91,12 +92,18 @@ async def test_variables_parameters_and_a_ternary_within_an_object_work(api: Any
     assert made.json['data'] == {'k': 'v', 'team': 'b', 'who': 'admin'}
 
 
-@pytest.mark.parametrize(('mutation', 'why'), [
-    (apply('Object{spec: Object.spec{containers: [Object.spec.containers{name: "c", args: ["x"]}]}}'), 'atomic arrays'),
-    (apply('Object{spec: Object.spec{nonsense: 1, priority: "high"}}'), 'the mutation makes no Pod'),
-    (apply('object.spec.nosuch'), 'no such key'),
-    (patch('"text"'), 'must be a list'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('mutation', 'why'),
+    [
+        (
+            apply('Object{spec: Object.spec{containers: [Object.spec.containers{name: "c", args: ["x"]}]}}'),
+            'atomic arrays',
+        ),
+        (apply('Object{spec: Object.spec{nonsense: 1, priority: "high"}}'), 'the mutation makes no Pod'),
+        (apply('object.spec.nosuch'), 'no such key'),
+        (patch('"text"'), 'must be a list'),
+    ],
+)
 async def test_a_failing_mutation_refuses_the_write_unless_its_failure_policy_is_ignore(
     api: Any, mutation: Obj, why: str
 ):
@@ -119,17 +126,22 @@ async def test_a_policy_with_reinvocation_runs_again_after_a_later_one(api: Any)
     await install(api, 'a', apply(first), reinvocationPolicy='IfNeeded')
     await install(api, 'b', apply('Object{data: Object.data{late: "yes"}}'))
     assert (await api.post(f'{CORE}/configmaps', configmap())).json['data'] == {
-        'k': 'v', 'first': 'saw it', 'late': 'yes',
-    }  # fmt: skip
+        'k': 'v',
+        'first': 'saw it',
+        'late': 'yes',
+    }
 
 
 async def test_a_policy_without_mutations_or_with_a_broken_one_is_not_accepted(api: Any):
     path = f'{GROUP}/mutatingadmissionpolicies'
     match = {'resourceRules': [rule('configmaps')]}
-    for mutations, field in (([], 'spec.mutations'), ([apply('Object{')], 'spec.mutations[0].applyConfiguration'),
-                             ([{'patchType': 'JSONPatch'}], 'spec.mutations[0].jsonPatch: Required'),
-                             ([{'patchType': 'x'}], 'spec.mutations[0].patchType'),
-                             ([apply('Object{}')], 'spec.reinvocationPolicy: Required')):  # fmt: skip
+    for mutations, field in (
+        ([], 'spec.mutations'),
+        ([apply('Object{')], 'spec.mutations[0].applyConfiguration'),
+        ([{'patchType': 'JSONPatch'}], 'spec.mutations[0].jsonPatch: Required'),
+        ([{'patchType': 'x'}], 'spec.mutations[0].patchType'),
+        ([apply('Object{}')], 'spec.reinvocationPolicy: Required'),
+    ):
         body = {'metadata': {'name': 'x'}, 'spec': {'matchConstraints': match, 'mutations': mutations}}
         refused = await api.post(path, body)
         assert refused.status == 422, refused.text

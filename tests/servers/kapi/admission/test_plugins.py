@@ -81,12 +81,15 @@ async def test_a_later_version_of_the_standards_allows_more(api: Any, change: An
         assert status == 201 or f'violates PodSecurity "{level}:v1.{minor}": ' in made.json['message']
 
 
-@pytest.mark.parametrize(('missing', 'since', 'reason'), [
-    ('allowPrivilegeEscalation', 8, 'allowPrivilegeEscalation != false'),
-    ('seccompProfile', 19, 'seccompProfile'),
-    ('capabilities', 22, 'unrestricted capabilities'),
-    ('runAsNonRoot', 0, 'runAsNonRoot != true'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('missing', 'since', 'reason'),
+    [
+        ('allowPrivilegeEscalation', 8, 'allowPrivilegeEscalation != false'),
+        ('seccompProfile', 19, 'seccompProfile'),
+        ('capabilities', 22, 'unrestricted capabilities'),
+        ('runAsNonRoot', 0, 'runAsNonRoot != true'),
+    ],
+)
 async def test_a_later_version_of_the_standards_asks_for_more(api: Any, missing: str, since: int, reason: str) -> None:
     security = {k: v for k, v in GOOD.items() if k != missing}
     for minor in (since - 1, since):
@@ -119,9 +122,13 @@ async def test_a_tightened_namespace_names_the_pods_that_would_be_refused(api: A
 
 async def test_limit_ranges_fill_in_defaults_and_enforce_bounds(api: Any) -> None:
     limit = {
-        'type': 'Container', 'default': {'cpu': '500m'}, 'defaultRequest': {'cpu': '100m'}, 'max': {'cpu': '2'},
-        'min': {'cpu': '50m'}, 'maxLimitRequestRatio': {'cpu': '10'},
-    }  # fmt: skip
+        'type': 'Container',
+        'default': {'cpu': '500m'},
+        'defaultRequest': {'cpu': '100m'},
+        'max': {'cpu': '2'},
+        'min': {'cpu': '50m'},
+        'maxLimitRequestRatio': {'cpu': '10'},
+    }
     await api.post(f'{CORE}/limitranges', {'metadata': {'name': 'l'}, 'spec': {'limits': [limit]}})
     await api.get(f'{CORE}/limitranges')
     made = await api.post(f'{CORE}/pods', pod('a'))
@@ -214,8 +221,12 @@ async def test_runtime_classes_must_exist_and_bring_their_overhead(api: Any) -> 
     refused = await api.post(f'{CORE}/pods', pod(runtimeClassName='gvisor'))
     assert refused.status == 403
     assert 'RuntimeClass "gvisor" not found' in refused.json['message']
-    body = {'metadata': {'name': 'gvisor'}, 'handler': 'runsc', 'overhead': {'podFixed': {'cpu': '250m'}},
-            'scheduling': {'nodeSelector': {'a': 'b'}}}  # fmt: skip
+    body = {
+        'metadata': {'name': 'gvisor'},
+        'handler': 'runsc',
+        'overhead': {'podFixed': {'cpu': '250m'}},
+        'scheduling': {'nodeSelector': {'a': 'b'}},
+    }
     assert (await api.post('/apis/node.k8s.io/v1/runtimeclasses', body)).status == 201
     made = await api.post(f'{CORE}/pods', pod(runtimeClassName='gvisor'))
     assert made.json['spec']['overhead'] == {'cpu': '250m'}
@@ -276,8 +287,13 @@ def request(*groups: str) -> str:
 async def test_a_certificate_request_records_its_requester_and_approval_needs_permission(world: Any, api: Any) -> None:
     requests = '/apis/certificates.k8s.io/v1/certificatesigningrequests'
     rbac = '/apis/rbac.authorization.k8s.io/v1'
-    rules = [{'verbs': ['*'], 'apiGroups': ['certificates.k8s.io'],
-              'resources': ['certificatesigningrequests', 'certificatesigningrequests/approval']}]  # fmt: skip
+    rules = [
+        {
+            'verbs': ['*'],
+            'apiGroups': ['certificates.k8s.io'],
+            'resources': ['certificatesigningrequests', 'certificatesigningrequests/approval'],
+        }
+    ]
     await api.post(f'{rbac}/clusterroles', {'metadata': {'name': 'r'}, 'rules': rules})
     ref = {'kind': 'ClusterRole', 'name': 'r', 'apiGroup': 'rbac.authorization.k8s.io'}
     subject = {'kind': 'User', 'name': 'eve', 'apiGroup': 'rbac.authorization.k8s.io'}
@@ -285,8 +301,13 @@ async def test_a_certificate_request_records_its_requester_and_approval_needs_pe
     assert (await api.post(f'{rbac}/clusterrolebindings', binding)).status == 201
     await api.get(f'{rbac}/clusterrolebindings')
     eve = await world.user('eve', 'dev')
-    spec = {'request': request(), 'signerName': 'kubernetes.io/kube-apiserver-client', 'usages': ['client auth'],
-            'username': 'somebody-else', 'groups': ['system:masters']}  # fmt: skip
+    spec = {
+        'request': request(),
+        'signerName': 'kubernetes.io/kube-apiserver-client',
+        'usages': ['client auth'],
+        'username': 'somebody-else',
+        'groups': ['system:masters'],
+    }
     made = await eve.post(requests, {'metadata': {'name': 'c'}, 'spec': spec})
     assert made.status == 201, made.text
     assert made.json['spec']['username'] == 'eve'

@@ -110,9 +110,13 @@ async def test_a_scoped_quota_counts_only_the_pods_in_its_scope(
 
 TERM = {'labelSelector': {'matchLabels': {'a': 'b'}}, 'topologyKey': 'kubernetes.io/hostname'}
 ACROSS = {'podAffinity': {'requiredDuringSchedulingIgnoredDuringExecution': [{**TERM, 'namespaces': ['other']}]}}
-ANYWHERE = {'podAntiAffinity': {'preferredDuringSchedulingIgnoredDuringExecution': [
-    {'weight': 1, 'podAffinityTerm': {**TERM, 'namespaceSelector': {}}}
-]}}  # fmt: skip
+ANYWHERE = {
+    'podAntiAffinity': {
+        'preferredDuringSchedulingIgnoredDuringExecution': [
+            {'weight': 1, 'podAffinityTerm': {**TERM, 'namespaceSelector': {}}}
+        ]
+    }
+}
 HERE = {'podAffinity': {'requiredDuringSchedulingIgnoredDuringExecution': [TERM]}}
 
 

@@ -39,9 +39,12 @@ async def refusal(api: Any, level: str, body: Obj) -> str:
 async def warning(api: Any, name: str, resource: str) -> tuple[int, str]:
     rule = {'operations': ['*'], 'apiGroups': ['authentication.k8s.io'], 'apiVersions': ['*'], 'resources': [resource]}
     hook = {
-        'name': 'a.example.com', 'clientConfig': {'url': 'https://127.0.0.1:1'}, 'rules': [rule], 'sideEffects': 'None',
+        'name': 'a.example.com',
+        'clientConfig': {'url': 'https://127.0.0.1:1'},
+        'rules': [rule],
+        'sideEffects': 'None',
         'admissionReviewVersions': ['v1'],
-    }  # fmt: skip
+    }
     body = {'metadata': {'name': name}, 'webhooks': [hook]}
     made = await api.post(f'{GROUP}/validatingwebhookconfigurations?dryRun=All', body)
     return made.status, made.headers.get('Warning', '')

@@ -36,8 +36,9 @@ async def test_policies_are_type_checked_against_custom_resources_too(world: Any
         await Custom(api).declare(definition({'type': 'object', 'properties': {'size': {'type': 'integer'}}}))
     body = policy('object.spec.size > 1', 'object.spec.seize > 1')
     body['spec']['matchConstraints']['resourceRules'][0] |= {
-        'apiGroups': ['stable.example.com'], 'resources': ['crontabs']
-    }  # fmt: skip
+        'apiGroups': ['stable.example.com'],
+        'resources': ['crontabs'],
+    }
     await api.post(GROUP, body)
     (told,) = (await observed(api, 1))['typeChecking']['expressionWarnings']
     assert "stable.example.com/v1, Kind=CronTab: ERROR: <input>:1:12: undefined field 'seize'" in told['warning']

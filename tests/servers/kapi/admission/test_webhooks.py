@@ -86,14 +86,22 @@ async def test_a_call_to_a_webhook_that_hangs_times_out(api: Any, authority: Any
 
 AUTOSCALERS = '/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers'
 CPU = {'type': 'Resource', 'resource': {'name': 'cpu', 'target': {'type': 'Utilization', 'averageUtilization': 50}}}
-AUTOSCALER = {'metadata': {'name': 'a'}, 'spec': {
-    'scaleTargetRef': {'kind': 'Deployment', 'name': 'd', 'apiVersion': 'apps/v1'}, 'maxReplicas': 3,
-}}  # fmt: skip
+AUTOSCALER = {
+    'metadata': {'name': 'a'},
+    'spec': {
+        'scaleTargetRef': {'kind': 'Deployment', 'name': 'd', 'apiVersion': 'apps/v1'},
+        'maxReplicas': 3,
+    },
+}
 
 
 def autoscalers(version: str, **more: Any) -> dict[str, Any]:
-    rule = {'operations': ['*'], 'apiGroups': ['autoscaling'], 'apiVersions': [version],
-            'resources': ['horizontalpodautoscalers']}  # fmt: skip
+    rule = {
+        'operations': ['*'],
+        'apiGroups': ['autoscaling'],
+        'apiVersions': [version],
+        'resources': ['horizontalpodautoscalers'],
+    }
     return {'rules': [rule], **more}
 
 
@@ -102,8 +110,9 @@ async def test_a_webhook_whose_rule_names_another_version_sees_and_changes_that_
 ) -> None:
     hook.answer = lambda r: (
         patch({'op': 'replace', 'path': '/spec/targetCPUUtilizationPercentage', 'value': 70})
-        if r['object']['spec']['targetCPUUtilizationPercentage'] == 50 else {'allowed': True}
-    )  # fmt: skip
+        if r['object']['spec']['targetCPUUtilizationPercentage'] == 50
+        else {'allowed': True}
+    )
     await install(api, 'mutating', configuration(authority, hook.port, **autoscalers('v1')))
     body = {**AUTOSCALER, 'spec': {**AUTOSCALER['spec'], 'metrics': [CPU]}}
     made = await api.post(AUTOSCALERS.format('v2'), body)
@@ -123,8 +132,9 @@ async def test_a_webhook_whose_rule_names_another_version_sees_and_changes_that_
 async def test_a_webhook_gets_the_requests_version_if_a_rule_names_it_and_match_policy_exact_skips_other_versions(
     api: Any, authority: Any, hook: Hook
 ) -> None:
-    await install(api, 'validating', configuration(authority, hook.port, 'exact',
-                                                   **autoscalers('v2', matchPolicy='Exact')))  # fmt: skip
+    await install(
+        api, 'validating', configuration(authority, hook.port, 'exact', **autoscalers('v2', matchPolicy='Exact'))
+    )
     body = {**AUTOSCALER, 'spec': {**AUTOSCALER['spec'], 'targetCPUUtilizationPercentage': 50}}
     assert (await api.post(AUTOSCALERS.format('v1'), body)).status == 201
     assert hook.seen == []
@@ -139,9 +149,16 @@ async def test_an_events_k8s_io_write_reaches_a_webhook_for_core_events(api: Any
     await install(api, 'validating', configuration(authority, hook.port, rules=[{**RULE, 'resources': ['events']}]))
     about = {'kind': 'Pod', 'name': 'p', 'namespace': 'default'}
     body = {
-        'metadata': {'name': 'e'}, 'regarding': about, 'reason': 'r', 'note': 'n', 'action': 'a', 'type': 'Normal',
-        'eventTime': '2026-01-01T00:00:00.000000Z', 'reportingController': 'c', 'reportingInstance': 'i',
-    }  # fmt: skip
+        'metadata': {'name': 'e'},
+        'regarding': about,
+        'reason': 'r',
+        'note': 'n',
+        'action': 'a',
+        'type': 'Normal',
+        'eventTime': '2026-01-01T00:00:00.000000Z',
+        'reportingController': 'c',
+        'reportingInstance': 'i',
+    }
     made = await api.post('/apis/events.k8s.io/v1/namespaces/default/events', body)
     assert made.status == 201, made.text
     (request,) = hook.seen
@@ -162,9 +179,10 @@ async def test_selectors_and_match_conditions_decide_which_writes_reach_a_webhoo
     hook.answer = lambda _: {'allowed': False}
     condition = {'name': 'x', 'expression': "object != null && object.data['k'] == 'bad'"}
     more = {
-        'objectSelector': {'matchLabels': {'a': 'b'}}, 'matchConditions': [condition],
+        'objectSelector': {'matchLabels': {'a': 'b'}},
+        'matchConditions': [condition],
         'namespaceSelector': {'matchExpressions': [{'key': 'skip', 'operator': 'DoesNotExist'}]},
-    }  # fmt: skip
+    }
     await install(api, 'validating', configuration(authority, hook.port, **more))
     assert (await api.post(f'{CORE}/configmaps', configmap('a'))).status == 201
     assert (await api.post(f'{CORE}/configmaps', configmap('b', labels={'a': 'b'}))).status == 201
@@ -267,11 +285,15 @@ async def test_an_expression_that_fails_follows_the_failure_policy(api: Any) -> 
     assert 'compilation failed' in broken.json['message']
 
 
-@pytest.mark.parametrize(('told', 'expected'), [
-    (None, (400, None, ' without explanation')), ({'code': 200}, (400, None, ' without explanation')),
-    ({'reason': 'Conflict', 'code': 409}, (409, 'Conflict', ': Conflict')),
-    ({'message': 'no', 'details': {'name': 'x'}}, (400, None, ': no')),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('told', 'expected'),
+    [
+        (None, (400, None, ' without explanation')),
+        ({'code': 200}, (400, None, ' without explanation')),
+        ({'reason': 'Conflict', 'code': 409}, (409, 'Conflict', ': Conflict')),
+        ({'message': 'no', 'details': {'name': 'x'}}, (400, None, ': no')),
+    ],
+)
 async def test_a_denial_reaches_the_client_as_the_webhook_worded_it(
     api: Any, authority: Any, hook: Hook, told: Any, expected: tuple[int, Any, str]
 ) -> None:
@@ -329,9 +351,11 @@ async def test_a_webhooks_patch_on_a_deletion_is_refused(api: Any, authority: An
     assert refused.status == 500, refused.json
     assert 'not supported for this operation' in refused.json['message']
     assert hook.seen[0]['options'] == {
-        'kind': 'DeleteOptions', 'apiVersion': 'meta.k8s.io/v1', 'propagationPolicy': 'Foreground',
+        'kind': 'DeleteOptions',
+        'apiVersion': 'meta.k8s.io/v1',
+        'propagationPolicy': 'Foreground',
         'gracePeriodSeconds': 3,
-    }  # fmt: skip
+    }
 
 
 TOKENS = 'authentication.k8s.io'
@@ -356,14 +380,24 @@ async def test_a_webhook_on_a_subresource_sees_the_request_body_instead_of_the_o
         await api.post(f'{CORE}/pods/p/binding', {'metadata': {'name': 'p'}, 'target': {'name': 'n'}})
     ).status == 201
     assert (await api.post(f'{CORE}/pods/p/eviction', {'metadata': {'name': 'p'}})).status == 201
-    shown = [(r['operation'], r['resource']['resource'], r['subResource'], r['kind']['group'], r['kind']['kind'],
-              r['object']['kind'], r['options']['kind']) for r in hook.seen]  # fmt: skip
+    shown = [
+        (
+            r['operation'],
+            r['resource']['resource'],
+            r['subResource'],
+            r['kind']['group'],
+            r['kind']['kind'],
+            r['object']['kind'],
+            r['options']['kind'],
+        )
+        for r in hook.seen
+    ]
     assert shown == [
         ('UPDATE', 'deployments', 'scale', 'autoscaling', 'Scale', 'Scale', 'UpdateOptions'),
         ('CREATE', 'serviceaccounts', 'token', TOKENS, 'TokenRequest', 'TokenRequest', 'CreateOptions'),
         ('CREATE', 'pods', 'binding', '', 'Binding', 'Binding', 'CreateOptions'),
         ('CREATE', 'pods', 'eviction', 'policy', 'Eviction', 'Eviction', 'CreateOptions'),
-    ]  # fmt: skip
+    ]
     assert (hook.seen[0]['object']['spec'], hook.seen[0]['oldObject']['spec']) == ({'replicas': 2}, {})
     assert hook.seen[1]['options']['fieldManager'] == 'm'
 
@@ -466,8 +500,11 @@ async def test_webhook_calls_are_recorded_in_the_audit_log(
         assert orjson.loads(notes[f'mutation.webhook.admission.k8s.io/{place}']) == {**where, 'mutated': True}
         assert notes[f'failed-open.validating.webhook.admission.k8s.io/{place}'] == 'w.example.com'
     told = orjson.loads(config[f'patch.webhook.admission.k8s.io/{place}'])
-    assert told == {**where, 'patchType': 'JSONPatch',
-                    'patch': [{'op': 'add', 'path': '/metadata/labels', 'value': {'a': 'b'}}]}  # fmt: skip
+    assert told == {
+        **where,
+        'patchType': 'JSONPatch',
+        'patch': [{'op': 'add', 'path': '/metadata/labels', 'value': {'a': 'b'}}],
+    }
     assert f'patch.webhook.admission.k8s.io/{place}' not in account
 
 
@@ -482,9 +519,16 @@ async def test_a_failed_policy_validation_is_recorded_in_the_audit_log(
         await enforce(api, policy(validations=rules), binding('Audit'))
         assert (await api.post(f'{CORE}/configmaps', configmap())).status == 201
     notes = orjson.loads(log.read_bytes().splitlines()[-1])['annotations']
-    assert orjson.loads(notes['validation.policy.admission.k8s.io/validation_failure']) == [{
-        'message': 'no w', 'policy': 'p', 'binding': 'b', 'expressionIndex': n, 'validationActions': ['Audit'],
-    } for n in listed]  # fmt: skip
+    assert orjson.loads(notes['validation.policy.admission.k8s.io/validation_failure']) == [
+        {
+            'message': 'no w',
+            'policy': 'p',
+            'binding': 'b',
+            'expressionIndex': n,
+            'validationActions': ['Audit'],
+        }
+        for n in listed
+    ]
 
 
 async def test_an_admission_review_omits_empty_fields(api: Any, hook: Hook, authority: Any) -> None:

@@ -46,8 +46,12 @@ async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
             }
         elif request.path == FLUNDERS:
             state.heard.append(request.headers)
-            found = {'kind': 'FlunderList', 'method': request.method, 'body': (await request.read()).decode(),
-                     'query': request.query_string}  # fmt: skip
+            found = {
+                'kind': 'FlunderList',
+                'method': request.method,
+                'body': (await request.read()).decode(),
+                'query': request.query_string,
+            }
         else:
             return web.Response(status=404)
         if request.headers['X-Remote-User'] == 'system:kube-aggregator':
@@ -75,8 +79,14 @@ async def aggregated(world: SimpleNamespace, api: Any, sample: Any) -> AsyncIter
     assert (await api.post('/api/v1/namespaces/default/endpoints', endpoints)).status == 201
     await publish(world.server.own, world.config, world.server.env.disk)
     task = tasks.start_detached('apiservices', loop_of(world.server).run())
-    spec = {'group': 'wardle.example.com', 'version': 'v1alpha1', 'groupPriorityMinimum': 2000, 'versionPriority': 200,
-            'insecureSkipTLSVerify': True, 'service': {'namespace': 'default', 'name': 'sample'}}  # fmt: skip
+    spec = {
+        'group': 'wardle.example.com',
+        'version': 'v1alpha1',
+        'groupPriorityMinimum': 2000,
+        'versionPriority': 200,
+        'insecureSkipTLSVerify': True,
+        'service': {'namespace': 'default', 'name': 'sample'},
+    }
     made = await api.post(SERVICES, {'metadata': {'name': 'v1alpha1.wardle.example.com'}, 'spec': spec})
     assert made.status == 201, made.text
     yield api
@@ -179,10 +189,14 @@ def test_a_client_cannot_forge_the_identity_headers_sent_to_an_aggregated_server
     )
     user = User('bob', ('dev', 'ops'), 'u1', {'example.com/scope': ('a', 'b')})
     assert list(forwarded_headers(given, user).items()) == [
-        ('Accept', 'x'), ('X-Remote-User', 'bob'), ('X-Remote-Uid', 'u1'), ('X-Remote-Group', 'dev'),
-        ('X-Remote-Group', 'ops'), ('X-Remote-Extra-example.com%2Fscope', 'a'),
+        ('Accept', 'x'),
+        ('X-Remote-User', 'bob'),
+        ('X-Remote-Uid', 'u1'),
+        ('X-Remote-Group', 'dev'),
+        ('X-Remote-Group', 'ops'),
+        ('X-Remote-Extra-example.com%2Fscope', 'a'),
         ('X-Remote-Extra-example.com%2Fscope', 'b'),
-    ]  # fmt: skip
+    ]
 
 
 async def test_the_proxy_asks_for_no_compression_that_its_client_did_not_ask_for(aggregated: Any, sample: Any) -> None:

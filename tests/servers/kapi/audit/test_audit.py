@@ -73,9 +73,12 @@ async def test_bodies_are_kept_as_the_level_says_without_managed_fields(serve: A
     assert b'managedFields' not in log.read_bytes()
     assert refused['responseObject']['reason'] == 'AlreadyExists'
     assert refused['responseStatus'] == {
-        'metadata': {}, 'code': 409, 'status': 'Failure', 'reason': 'AlreadyExists',
+        'metadata': {},
+        'code': 409,
+        'status': 'Failure',
+        'reason': 'AlreadyExists',
         'message': 'configmaps "c" already exists',
-    }  # fmt: skip
+    }
     assert not {'requestObject', 'responseObject'} & large.keys()
     assert large['annotations']['audit.k8s.io/truncated'] == 'true'
     assert wrong['level'] == 'Request'
@@ -137,8 +140,10 @@ async def test_every_audit_stage_is_logged_unless_it_is_omitted(serve: Any, tmp_
         await nobody.get('/api/v1/pods', headers={'Authorization': 'Bearer wrong'})
     told = [orjson.loads(line) for line in log.read_bytes().splitlines()]
     assert [(e['stage'], e.get('responseStatus', {}).get('code')) for e in told if e['verb'] == 'watch'] == [
-        ('RequestReceived', None), ('ResponseStarted', 200), ('ResponseComplete', 200)
-    ]  # fmt: skip
+        ('RequestReceived', None),
+        ('ResponseStarted', 200),
+        ('ResponseComplete', 200),
+    ]
     others = [(e['stage'], e['user'].get('username'), e.get('responseStatus', {}).get('code')) for e in told]
     assert others[3:] == [('RequestReceived', 'eve', None), ('ResponseStarted', None, 401)]
     assert len({e['auditID'] for e in told}) == 3

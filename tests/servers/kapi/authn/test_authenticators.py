@@ -58,11 +58,16 @@ async def service(authority: Any, routes: dict[str, Callable[[Obj], Any]]) -> As
 
 def kubeconfig(path: Path, url: str, authority: Any, user: Obj | None = None) -> Path:
     cluster = {'server': url, 'certificate-authority': str(authority.directory / 'ca.crt')}
-    path.write_text(yaml.safe_dump({
-        'current-context': 'c', 'clusters': [{'name': 'c', 'cluster': cluster}],
-        'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
-        'users': [{'name': 'u', 'user': user or {}}],
-    }))  # fmt: skip
+    path.write_text(
+        yaml.safe_dump(
+            {
+                'current-context': 'c',
+                'clusters': [{'name': 'c', 'cluster': cluster}],
+                'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
+                'users': [{'name': 'u', 'user': user or {}}],
+            }
+        )
+    )
     return path
 
 
@@ -101,22 +106,33 @@ async def test_an_oidc_token_is_accepted_only_with_a_valid_signature_and_valid_c
     provider = Provider()
     async with service(authority, provider.routes()) as provider.url:
         settings = {
-            'oidc_issuer_url': provider.url, 'oidc_client_id': 'kubeling', 'oidc_groups_claim': 'groups',
-            'oidc_ca_file': authority.directory / 'ca.crt', 'oidc_username_prefix': 'oidc:',
-            'oidc_groups_prefix': 'oidc:', 'oidc_signing_algs': ('ES256',),
+            'oidc_issuer_url': provider.url,
+            'oidc_client_id': 'kubeling',
+            'oidc_groups_claim': 'groups',
+            'oidc_ca_file': authority.directory / 'ca.crt',
+            'oidc_username_prefix': 'oidc:',
+            'oidc_groups_prefix': 'oidc:',
+            'oidc_signing_algs': ('ES256',),
             'oidc_required_claim': ('hd=example.com', 'tier=gold'),
-        }  # fmt: skip
+        }
         async with serve(**settings) as world:
             nobody = await world.user()
             found = await who(nobody, **bearer(provider.token()))
             assert found == {'username': 'oidc:jane', 'groups': ['oidc:dev', 'system:authenticated']}
             stranger = ec.generate_private_key(ec.SECP256R1())
             for token in (
-                provider.token(exp=time.time() - 1), provider.token(exp=None), provider.token(aud='another'),
-                provider.token(nbf=time.time() + 600), provider.token(sub=None), provider.token(stranger),
-                provider.token(hd='example.org'), provider.token(tier=None), provider.token(iat=1, exp='soon'),
-                provider.token('x' * 32, 'HS256'), jwt.encode({'iss': provider.url}, '', 'none'),
-            ):  # fmt: skip
+                provider.token(exp=time.time() - 1),
+                provider.token(exp=None),
+                provider.token(aud='another'),
+                provider.token(nbf=time.time() + 600),
+                provider.token(sub=None),
+                provider.token(stranger),
+                provider.token(hd='example.org'),
+                provider.token(tier=None),
+                provider.token(iat=1, exp='soon'),
+                provider.token('x' * 32, 'HS256'),
+                jwt.encode({'iss': provider.url}, '', 'none'),
+            ):
                 assert await who(nobody, **bearer(token)) == 401
 
 
@@ -124,10 +140,13 @@ async def test_an_oidc_provider_without_a_prefix_cannot_issue_system_identities(
     provider = Provider()
     async with service(authority, provider.routes()) as provider.url:
         settings = {
-            'oidc_issuer_url': provider.url, 'oidc_client_id': 'kubeling', 'oidc_groups_claim': 'groups',
-            'oidc_ca_file': authority.directory / 'ca.crt', 'oidc_username_prefix': '-',
+            'oidc_issuer_url': provider.url,
+            'oidc_client_id': 'kubeling',
+            'oidc_groups_claim': 'groups',
+            'oidc_ca_file': authority.directory / 'ca.crt',
+            'oidc_username_prefix': '-',
             'oidc_signing_algs': ('ES256',),
-        }  # fmt: skip
+        }
         async with serve(**settings) as world:
             nobody = await world.user()
             found = await who(nobody, **bearer(provider.token(groups=['system:masters', 'dev'])))
@@ -145,9 +164,12 @@ async def test_oidc_user_names_get_the_issuer_as_prefix_unless_they_are_emails(
     provider = Provider()
     async with service(authority, provider.routes()) as provider.url:
         settings = {
-            'oidc_issuer_url': provider.url, 'oidc_client_id': 'kubeling', 'oidc_username_claim': claim,
-            'oidc_ca_file': authority.directory / 'ca.crt', 'oidc_signing_algs': ('ES256',),
-        }  # fmt: skip
+            'oidc_issuer_url': provider.url,
+            'oidc_client_id': 'kubeling',
+            'oidc_username_claim': claim,
+            'oidc_ca_file': authority.directory / 'ca.crt',
+            'oidc_signing_algs': ('ES256',),
+        }
         async with serve(**settings) as world:
             token = provider.token(email='j@example.com', email_verified=verified)
             found = await who(await world.user(), **bearer(token))
@@ -159,18 +181,24 @@ async def test_oidc_user_names_get_the_issuer_as_prefix_unless_they_are_emails(
 async def test_only_the_configured_signing_algorithms_are_accepted(serve: Any, authority: Any):
     provider = Provider()
     async with service(authority, provider.routes()) as provider.url:
-        settings = {'oidc_issuer_url': provider.url, 'oidc_client_id': 'kubeling',
-                    'oidc_ca_file': authority.directory / 'ca.crt'}  # fmt: skip
+        settings = {
+            'oidc_issuer_url': provider.url,
+            'oidc_client_id': 'kubeling',
+            'oidc_ca_file': authority.directory / 'ca.crt',
+        }
         async with serve(**settings) as world:
             assert await who(await world.user(), **bearer(provider.token())) == 401  # the default is RS256 alone
 
 
-@pytest.mark.parametrize(('flags', 'why'), [
-    ({'oidc_issuer_url': 'http://x', 'oidc_client_id': 'c'}, 'oidc-issuer-url must be an https URL'),
-    ({'oidc_issuer_url': 'https://x'}, 'oidc-issuer-url and oidc-client-id belong together'),
-    ({'oidc_required_claim': ('hd',)}, 'oidc-required-claim: hd: claim=value expected'),
-    ({'oidc_signing_algs': ('HS256',)}, 'oidc-signing-algs: HS256'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('flags', 'why'),
+    [
+        ({'oidc_issuer_url': 'http://x', 'oidc_client_id': 'c'}, 'oidc-issuer-url must be an https URL'),
+        ({'oidc_issuer_url': 'https://x'}, 'oidc-issuer-url and oidc-client-id belong together'),
+        ({'oidc_required_claim': ('hd',)}, 'oidc-required-claim: hd: claim=value expected'),
+        ({'oidc_signing_algs': ('HS256',)}, 'oidc-signing-algs: HS256'),
+    ],
+)
 def test_invalid_oidc_settings_are_named_in_the_error(tmp_path: Path, flags: Any, why: str):
     with pytest.raises(ValueError, match=why):
         ApiConfig(tls_cert=tmp_path, tls_key=tmp_path, client_ca=tmp_path, **flags)
@@ -192,9 +220,11 @@ async def test_a_token_webhook_authenticates_a_token(serve: Any, authority: Any,
             nobody = await world.user()
             for _ in range(3):
                 assert await who(nobody, **bearer('good')) == {
-                    'username': 'hook', 'uid': '7', 'groups': ['g', 'system:authenticated'],
+                    'username': 'hook',
+                    'uid': '7',
+                    'groups': ['g', 'system:authenticated'],
                     'extra': {'scope': ['a', 'b']},
-                }  # fmt: skip
+                }
             assert asked == ['good']  # and remembered
             for token in ('bad', 'foreign'):
                 assert await who(nobody, **bearer(token)) == 401
@@ -274,8 +304,9 @@ async def test_a_bootstrap_token_is_valid_only_while_its_secret_allows_it(
     assert isinstance(found, dict)
     extra = [changes['auth-extra-groups']] if 'auth-extra-groups' in changes else []
     assert (found['username'], found['groups']) == (
-        'system:bootstrap:abcdef', ['system:bootstrappers', *extra, 'system:authenticated'],
-    )  # fmt: skip
+        'system:bootstrap:abcdef',
+        ['system:bootstrappers', *extra, 'system:authenticated'],
+    )
     assert await who(nobody, **bearer(f'abcdef.{MARK}abcdee')) == 401
     await api.delete(f'{SECRETS}/bootstrap-token-abcdef')
     assert await who(nobody, **bearer(f'abcdef.{MARK}abcdef')) == 401
@@ -284,8 +315,9 @@ async def test_a_bootstrap_token_is_valid_only_while_its_secret_allows_it(
 async def test_only_a_front_proxy_may_authenticate_users_by_headers(serve: Any, authority: Any, tmp_path: Path):
     proxies = Authority(tmp_path, Env.real(), common_name='front-proxy-ca')  # an authority of their own
     settings = {
-        'requestheader_client_ca_file': tmp_path / 'ca.crt', 'requestheader_allowed_names': ('front-proxy',),
-    }  # fmt: skip
+        'requestheader_client_ca_file': tmp_path / 'ca.crt',
+        'requestheader_allowed_names': ('front-proxy',),
+    }
     said = {'X-Remote-User': 'frank', 'X-Remote-Group': 'dev', 'X-Remote-Extra-Scope': 'a%2Fb'}
     async with serve(**settings) as world:
 
@@ -297,8 +329,10 @@ async def test_only_a_front_proxy_may_authenticate_users_by_headers(serve: Any, 
                 return (await answer.json())['status']['userInfo'] if answer.status == 201 else answer.status
 
         assert await through(proxies.ensure(Leaf('proxy', 'front-proxy'))) == {
-            'username': 'frank', 'groups': ['dev', 'system:authenticated'], 'extra': {'scope': ['a%2Fb']},
-        }  # fmt: skip
+            'username': 'frank',
+            'groups': ['dev', 'system:authenticated'],
+            'extra': {'scope': ['a%2Fb']},
+        }
         # A proxy of another name is nobody at all; a user's own certificate counts, whatever its headers say.
         assert await through(proxies.ensure(Leaf('other', 'other-proxy'))) in (401, 403)
         found = await through(authority.issue('user-mallory', 'mallory'))
@@ -321,10 +355,14 @@ async def grant(api: Any, user: str, *rules: Obj) -> None:
         '/apis/rbac.authorization.k8s.io/v1/clusterroles', {'metadata': {'name': user}, 'rules': list(rules)}
     )
     group = 'rbac.authorization.k8s.io'
-    await api.post('/apis/rbac.authorization.k8s.io/v1/clusterrolebindings', {
-        'metadata': {'name': user}, 'roleRef': {'apiGroup': group, 'kind': 'ClusterRole', 'name': user},
-        'subjects': [{'apiGroup': group, 'kind': 'User', 'name': user}],
-    })  # fmt: skip
+    await api.post(
+        '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
+        {
+            'metadata': {'name': user},
+            'roleRef': {'apiGroup': group, 'kind': 'ClusterRole', 'name': user},
+            'subjects': [{'apiGroup': group, 'kind': 'User', 'name': user}],
+        },
+    )
     await api.get('/apis/rbac.authorization.k8s.io/v1/clusterrolebindings')
 
 
@@ -335,9 +373,14 @@ def may(resource: str, *names: str, group: str = '') -> Obj:
 async def test_each_part_of_an_impersonated_identity_needs_its_own_permission(world: SimpleNamespace, api: Any):
     authentication = 'authentication.k8s.io'
     await grant(
-        api, 'actor', may('users', 'bob'), may('groups', 'dev'), may('uids', 'u-1', group=authentication),
-        may('userextras/scope', 'read', group=authentication), may('serviceaccounts', 'robot'),
-    )  # fmt: skip
+        api,
+        'actor',
+        may('users', 'bob'),
+        may('groups', 'dev'),
+        may('uids', 'u-1', group=authentication),
+        may('userextras/scope', 'read', group=authentication),
+        may('serviceaccounts', 'robot'),
+    )
     actor = await world.user('actor')
 
     async def act(**headers: str) -> Obj | int:
@@ -345,16 +388,22 @@ async def test_each_part_of_an_impersonated_identity_needs_its_own_permission(wo
 
     assert await act(User='bob') == {'username': 'bob', 'groups': ['system:authenticated']}
     assert await act(User='bob', Group='dev', Uid='u-1', Extra_Scope='read') == {
-        'username': 'bob', 'uid': 'u-1', 'groups': ['dev', 'system:authenticated'], 'extra': {'scope': ['read']},
-    }  # fmt: skip
+        'username': 'bob',
+        'uid': 'u-1',
+        'groups': ['dev', 'system:authenticated'],
+        'extra': {'scope': ['read']},
+    }
     robot = await act(User='system:serviceaccount:default:robot')
     assert isinstance(robot, dict)
     assert robot['groups'] == ['system:serviceaccounts', 'system:serviceaccounts:default', 'system:authenticated']
     for beyond in (
-        {'User': 'root'}, {'User': 'bob', 'Group': 'system:masters'}, {'User': 'bob', 'Uid': 'u-2'},
-        {'User': 'bob', 'Extra_Scope': 'write'}, {'User': 'bob', 'Extra_Other': 'read'},
+        {'User': 'root'},
+        {'User': 'bob', 'Group': 'system:masters'},
+        {'User': 'bob', 'Uid': 'u-2'},
+        {'User': 'bob', 'Extra_Scope': 'write'},
+        {'User': 'bob', 'Extra_Other': 'read'},
         {'User': 'system:serviceaccount:default:other'},
-    ):  # fmt: skip
+    ):
         assert await act(**beyond) == 403, beyond
     for headless in ({'Group': 'dev'}, {'Uid': 'u-1'}, {'Extra_Scope': 'read'}):
         assert await act(**headless) == 400, headless
@@ -373,9 +422,12 @@ async def test_oidc_accepts_tokens_without_key_id_distributed_groups_and_an_issu
     async with service(authority, provider.routes() | sources) as url:
         provider.url = f'{url}/'
         settings = {
-            'oidc_issuer_url': provider.url, 'oidc_client_id': 'kubeling', 'oidc_groups_claim': 'groups',
-            'oidc_ca_file': authority.directory / 'ca.crt', 'oidc_signing_algs': ('ES256',),
-        }  # fmt: skip
+            'oidc_issuer_url': provider.url,
+            'oidc_client_id': 'kubeling',
+            'oidc_groups_claim': 'groups',
+            'oidc_ca_file': authority.directory / 'ca.crt',
+            'oidc_signing_algs': ('ES256',),
+        }
         async with serve(**settings) as world:
             client = await world.user()
             claims = jwt.decode(provider.token(), options={'verify_signature': False})

@@ -124,9 +124,15 @@ def forged(world: Any, account: Any, **changes: Any) -> dict[str, Any]:
     now = int(datetime.datetime.now(datetime.UTC).timestamp())
     names = {'name': 'app', 'uid': account['metadata']['uid']}
     return {
-        'iss': ISSUER, 'aud': [ISSUER], 'sub': 'system:serviceaccount:default:app', 'iat': now, 'nbf': now,
-        'exp': now + 3600, 'kubernetes.io': {'namespace': 'default', 'serviceaccount': names}, **changes,
-    }  # fmt: skip
+        'iss': ISSUER,
+        'aud': [ISSUER],
+        'sub': 'system:serviceaccount:default:app',
+        'iat': now,
+        'nbf': now,
+        'exp': now + 3600,
+        'kubernetes.io': {'namespace': 'default', 'serviceaccount': names},
+        **changes,
+    }
 
 
 def signed(world: Any, claims: dict[str, Any]) -> str:

@@ -60,9 +60,11 @@ async def test_a_node_reads_the_attachments_and_secrets_of_its_own_csi_volumes(n
     one, two = nodes
     modes, attachments = {'accessModes': ['ReadWriteOnce']}, '/apis/storage.k8s.io/v1/volumeattachments'
     csi = {
-        'driver': 'd', 'volumeHandle': 'h', 'nodeStageSecretRef': {'name': 'free', 'namespace': 'default'},
+        'driver': 'd',
+        'volumeHandle': 'h',
+        'nodeStageSecretRef': {'name': 'free', 'namespace': 'default'},
         'controllerPublishSecretRef': {'name': 'sb', 'namespace': 'default'},
-    }  # fmt: skip
+    }
     volume = {'csi': csi, 'capacity': {'storage': '1'}, 'claimRef': {'namespace': 'default', 'name': 'own'}}
     await api.post('/api/v1/persistentvolumes', {'metadata': {'name': 'v'}, 'spec': modes | volume})
     for name, node in (('own', 'n1'), ('forged', 'n2')):
@@ -126,7 +128,7 @@ async def test_a_node_gets_tokens_only_for_audiences_that_the_pod_requests_or_rb
     volumes = [
         {'name': 'v', 'projected': {'sources': [{'serviceAccountToken': {'path': 't', 'audience': 'vault'}}]}},
         {'name': 'w', 'csi': {'driver': 'd.example.com'}},
-    ]  # fmt: skip
+    ]
     made = (await api.post(f'{CORE}/pods', pod('t', 'n1', volumes=volumes))).json
     ref = {'apiVersion': 'v1', 'kind': 'Pod', 'name': 't', 'uid': made['metadata']['uid']}
 
@@ -204,9 +206,10 @@ async def test_a_mirror_pod_must_belong_to_its_node_and_refer_to_nothing_else(
     owner = {'apiVersion': 'v1', 'kind': 'Node', 'name': 'n1', 'uid': uid, 'controller': True}
     given = change.get('owner', {})
     meta = {
-        'name': 'm', 'annotations': change.get('annotations', {'kubernetes.io/config.mirror': 'x'}),
+        'name': 'm',
+        'annotations': change.get('annotations', {'kubernetes.io/config.mirror': 'x'}),
         'ownerReferences': [] if given is None else [{**owner, **given}],
-    }  # fmt: skip
+    }
     spec = {'nodeName': 'n1', 'containers': [{'name': 'c', 'image': 'i'}], **change.get('spec', {})}
     made = await one.post(f'{CORE}/pods', {'metadata': meta, 'spec': spec})
     assert made.status == (403 if why else 201), made.text

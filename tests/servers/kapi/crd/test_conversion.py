@@ -71,14 +71,20 @@ def two_versions(crd: dict[str, Any], webhook: SimpleNamespace | None = None) ->
         one = two = {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}
     crd['spec']['versions'] = [
         {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': one}},
-        {'name': 'v2', 'served': True, 'storage': False, 'schema': {'openAPIV3Schema': two},
-         'selectableFields': [{'jsonPath': '.host'}] if webhook else []},
-    ]  # fmt: skip
+        {
+            'name': 'v2',
+            'served': True,
+            'storage': False,
+            'schema': {'openAPIV3Schema': two},
+            'selectableFields': [{'jsonPath': '.host'}] if webhook else [],
+        },
+    ]
     if webhook is not None:
         config = {'url': webhook.url, 'caBundle': webhook.ca}
         crd['spec']['conversion'] = {
-            'strategy': 'Webhook', 'webhook': {'clientConfig': config, 'conversionReviewVersions': ['v1']}
-        }  # fmt: skip
+            'strategy': 'Webhook',
+            'webhook': {'clientConfig': config, 'conversionReviewVersions': ['v1']},
+        }
     return crd
 
 
@@ -157,16 +163,27 @@ async def test_policies_for_another_version_see_and_change_the_converted_object(
 ) -> None:
     await custom.declare(two_versions(define(), webhook))
     group = '/apis/admissionregistration.k8s.io/v1'
-    match = {'resourceRules': [{
-        'operations': ['*'], 'apiGroups': ['stable.example.com'], 'apiVersions': ['v2'], 'resources': ['crontabs'],
-    }]}  # fmt: skip
+    match = {
+        'resourceRules': [
+            {
+                'operations': ['*'],
+                'apiGroups': ['stable.example.com'],
+                'apiVersions': ['v2'],
+                'resources': ['crontabs'],
+            }
+        ]
+    }
     told = "object.host + ' as ' + request.kind.version + ' for ' + request.requestKind.version"
     judged = {'validations': [{'expression': "object.host != 'bad'", 'messageExpression': told}]}
     changed = {
-        'mutations': [{
-            'patchType': 'ApplyConfiguration', 'applyConfiguration': {'expression': 'Object{port: "9"}'},
-        }], 'reinvocationPolicy': 'Never',
-    }  # fmt: skip
+        'mutations': [
+            {
+                'patchType': 'ApplyConfiguration',
+                'applyConfiguration': {'expression': 'Object{port: "9"}'},
+            }
+        ],
+        'reinvocationPolicy': 'Never',
+    }
     for kind, spec in (('mutating', changed), ('validating', judged)):
         bound = {'policyName': 'p', **({'validationActions': ['Deny']} if kind == 'validating' else {})}
         policy = {'metadata': {'name': 'p'}, 'spec': {'matchConstraints': match, **spec}}

@@ -81,11 +81,29 @@ async def test_getting_updating_patching_definition_status_sub_resource_works(cu
     await custom.declare(define())
     path = f'{CRDS}/crontabs.stable.example.com/status'
     found = (await custom.api.get(path)).json
-    found['status']['conditions'].append({'type': 'StatusUpdate', 'status': 'True', 'reason': 'E2E', 'message': 'x',
-                                          'lastTransitionTime': '2026-01-01T00:00:00Z'})  # fmt: skip
+    found['status']['conditions'].append(
+        {
+            'type': 'StatusUpdate',
+            'status': 'True',
+            'reason': 'E2E',
+            'message': 'x',
+            'lastTransitionTime': '2026-01-01T00:00:00Z',
+        }
+    )
     assert (await custom.api.put(path, found)).status == 200
-    patch = {'status': {'conditions': [{'type': 'StatusPatched', 'status': 'True', 'reason': 'E', 'message': 'm',
-                                        'lastTransitionTime': '2026-01-01T00:00:00Z'}]}}  # fmt: skip
+    patch = {
+        'status': {
+            'conditions': [
+                {
+                    'type': 'StatusPatched',
+                    'status': 'True',
+                    'reason': 'E',
+                    'message': 'm',
+                    'lastTransitionTime': '2026-01-01T00:00:00Z',
+                }
+            ]
+        }
+    }
     assert (await custom.api.patch(path, patch)).status == 200
 
 
@@ -119,8 +137,9 @@ async def test_should_include_custom_resource_definition_resources_in_discovery_
     await custom.declare(define(subresources={'status': {}}))
     listed = (await custom.api.get('/apis/stable.example.com/v1')).json['resources']
     assert [(r['name'], r['kind'], r.get('shortNames')) for r in listed] == [
-        ('crontabs', 'CronTab', ['ct']), ('crontabs/status', 'CronTab', None),
-    ]  # fmt: skip
+        ('crontabs', 'CronTab', ['ct']),
+        ('crontabs/status', 'CronTab', None),
+    ]
     accept = {'Accept': 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList'}
     body = (await custom.api.get('/apis', headers=accept)).text
     assert '"stable.example.com"' in body
@@ -201,11 +220,12 @@ async def test_should_detect_unknown_metadata_fields_in_both_the_root_and_embedd
 
 async def test_invalid_values_are_refused_with_upstreams_messages(custom: Any, define: Any) -> None:
     schema = fields(
-        size={'type': 'integer', 'minimum': 1, 'maximum': 5}, color={'type': 'string', 'enum': ['red', 'blue']},
+        size={'type': 'integer', 'minimum': 1, 'maximum': 5},
+        color={'type': 'string', 'enum': ['red', 'blue']},
         name={'type': 'string', 'pattern': '^a+$', 'maxLength': 3},
         tags={'type': 'array', 'items': STR, 'x-kubernetes-list-type': 'set'},
         when={'type': 'string', 'format': 'date-time'},
-    )  # fmt: skip
+    )
     await custom.declare(define({**schema, 'required': ['size']}))
     spec = {'size': 9, 'color': 'green', 'name': 'bbbb', 'tags': ['x', 'x'], 'when': 'now'}
     refused = await custom.create(spec)
@@ -247,8 +267,12 @@ async def test_a_put_needs_the_resource_version_and_spec_changes_raise_the_gener
 
 
 async def test_a_strategic_merge_patch_is_refused_and_apply_merges_keyed_lists(custom: Any, define: Any) -> None:
-    ports = {'type': 'array', 'x-kubernetes-list-type': 'map', 'x-kubernetes-list-map-keys': ['name'],
-             'items': {**fields(name=STR, port=INT), 'required': ['name']}}  # fmt: skip
+    ports = {
+        'type': 'array',
+        'x-kubernetes-list-type': 'map',
+        'x-kubernetes-list-map-keys': ['name'],
+        'items': {**fields(name=STR, port=INT), 'required': ['name']},
+    }
     await custom.declare(define(fields(ports=ports)))
     one = custom.obj('x', {'ports': [{'name': 'a', 'port': 1}]})
     two = custom.obj('x', {'ports': [{'name': 'b', 'port': 2}]})
@@ -263,13 +287,21 @@ async def test_a_strategic_merge_patch_is_refused_and_apply_merges_keyed_lists(c
 
 async def test_a_custom_resource_gets_its_columns_scale_and_deprecation_warnings(custom: Any, define: Any) -> None:
     path = '.status.conditions[?(@.type=="Ready")].status'
-    columns = [{'name': 'Replicas', 'type': 'integer', 'jsonPath': '.spec.replicas'},
-               {'name': 'Ready', 'type': 'string', 'jsonPath': path}]  # fmt: skip
-    scale = {'specReplicasPath': '.spec.replicas', 'statusReplicasPath': '.status.replicas',
-             'labelSelectorPath': '.status.selector'}  # fmt: skip
+    columns = [
+        {'name': 'Replicas', 'type': 'integer', 'jsonPath': '.spec.replicas'},
+        {'name': 'Ready', 'type': 'string', 'jsonPath': path},
+    ]
+    scale = {
+        'specReplicasPath': '.spec.replicas',
+        'statusReplicasPath': '.status.replicas',
+        'labelSelectorPath': '.status.selector',
+    }
     root = fields(spec=fields(replicas=INT), status={'type': 'object', 'x-kubernetes-preserve-unknown-fields': True})
-    await custom.declare(define(root=root, additionalPrinterColumns=columns, deprecated=True,
-                                subresources={'status': {}, 'scale': scale}))  # fmt: skip
+    await custom.declare(
+        define(
+            root=root, additionalPrinterColumns=columns, deprecated=True, subresources={'status': {}, 'scale': scale}
+        )
+    )
     made = await custom.create({'replicas': 3})
     assert made.headers.getall('Warning') == ['299 - "stable.example.com/v1 CronTab is deprecated"']
     status = {'status': {'replicas': 2, 'selector': 'app=x', 'conditions': [{'type': 'Ready', 'status': 'True'}]}}
@@ -352,14 +384,25 @@ async def test_custom_resources_survive_a_restart_of_the_api_server(serve: Any, 
 
 
 async def test_kopfs_example_definition_works(custom: Any) -> None:
-    root = {'type': 'object', 'properties': {
-        'spec': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True},
-        'status': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True},
-    }}  # fmt: skip
-    columns = [{'name': 'Duration', 'type': 'string', 'priority': 0, 'jsonPath': '.spec.duration'},
-               {'name': 'Children', 'type': 'string', 'jsonPath': '.status.create_fn.children'}]  # fmt: skip
-    version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': root},
-               'additionalPrinterColumns': columns, 'subresources': {'status': {}}}  # fmt: skip
+    root = {
+        'type': 'object',
+        'properties': {
+            'spec': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True},
+            'status': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True},
+        },
+    }
+    columns = [
+        {'name': 'Duration', 'type': 'string', 'priority': 0, 'jsonPath': '.spec.duration'},
+        {'name': 'Children', 'type': 'string', 'jsonPath': '.status.create_fn.children'},
+    ]
+    version = {
+        'name': 'v1',
+        'served': True,
+        'storage': True,
+        'schema': {'openAPIV3Schema': root},
+        'additionalPrinterColumns': columns,
+        'subresources': {'status': {}},
+    }
     names = {
         'kind': 'KopfExample',
         'plural': 'kopfexamples',
@@ -367,8 +410,14 @@ async def test_kopfs_example_definition_works(custom: Any) -> None:
         'shortNames': ['kopfexes', 'kex'],
     }
     spec = {'scope': 'Namespaced', 'group': 'kopf.dev', 'names': names, 'versions': [version]}
-    await custom.declare({'apiVersion': 'apiextensions.k8s.io/v1', 'kind': 'CustomResourceDefinition',
-                          'metadata': {'name': 'kopfexamples.kopf.dev'}, 'spec': spec})  # fmt: skip
+    await custom.declare(
+        {
+            'apiVersion': 'apiextensions.k8s.io/v1',
+            'kind': 'CustomResourceDefinition',
+            'metadata': {'name': 'kopfexamples.kopf.dev'},
+            'spec': spec,
+        }
+    )
     path = '/apis/kopf.dev/v1/namespaces/default/kopfexamples'
     body = {'apiVersion': 'kopf.dev/v1', 'kind': 'KopfExample', 'metadata': {'name': 'one'}, 'spec': {'duration': '1m'}}
     assert (await custom.api.post(path, body)).status == 201

@@ -28,9 +28,7 @@ async def test_a_second_start_leaves_the_flow_objects_unchanged(world: Any, api:
 
 
 async def shares(api: Any, name: str, count: int, mark: str | None) -> None:
-    change = {
-        'metadata': {'annotations': {AUTOUPDATE: mark}}, 'spec': {'limited': {'nominalConcurrencyShares': count}}
-    }  # fmt: skip
+    change = {'metadata': {'annotations': {AUTOUPDATE: mark}}, 'spec': {'limited': {'nominalConcurrencyShares': count}}}
     assert (await api.patch(f'{LEVELS}/{name}', change)).status == 200
 
 
@@ -47,8 +45,11 @@ async def test_suggested_flow_objects_are_reset_unless_an_administrator_has_take
     found = await by_name(api, LEVELS)
     limits = {n: o['spec']['limited']['nominalConcurrencyShares'] for n, o in found.items() if 'limited' in o['spec']}
     assert {n: limits[n] for n in ('workload-low', 'workload-high', 'system', 'catch-all')} == {
-        'workload-low': 100, 'workload-high': 2, 'system': 3, 'catch-all': 5
-    }  # fmt: skip
+        'workload-low': 100,
+        'workload-high': 2,
+        'system': 3,
+        'catch-all': 5,
+    }
     assert found['system']['metadata']['annotations'][AUTOUPDATE] == 'false'
     assert 'service-accounts' in await by_name(api, SCHEMAS)
 
@@ -63,8 +64,11 @@ async def test_an_administrators_lending_settings_on_the_exempt_level_are_kept(w
 def schema(name: str, level: str) -> dict[str, Any]:
     rule = {'verbs': ['*'], 'apiGroups': ['*'], 'resources': ['*'], 'namespaces': ['*'], 'clusterScope': True}
     subject = {'kind': 'User', 'user': {'name': 'bob'}}
-    spec = {'priorityLevelConfiguration': {'name': level}, 'matchingPrecedence': 50,
-            'rules': [{'subjects': [subject], 'resourceRules': [rule]}]}  # fmt: skip
+    spec = {
+        'priorityLevelConfiguration': {'name': level},
+        'matchingPrecedence': 50,
+        'rules': [{'subjects': [subject], 'resourceRules': [rule]}],
+    }
     return {'metadata': {'name': name}, 'spec': spec}
 
 
@@ -135,8 +139,11 @@ async def test_lists_of_many_objects_take_several_seats(world: Any, api: Any) ->
 async def test_a_watch_holds_its_seat_until_it_has_started(world: Any, api: Any) -> None:
     world.server.fairness.refresh()
     level = world.server.fairness.levels['global-default']
-    role = {'metadata': {'name': 'all'}, 'subjects': [{'kind': 'User', 'name': 'bob', 'apiGroup': GROUP_RBAC}],
-            'roleRef': {'kind': 'ClusterRole', 'name': 'edit', 'apiGroup': GROUP_RBAC}}  # fmt: skip
+    role = {
+        'metadata': {'name': 'all'},
+        'subjects': [{'kind': 'User', 'name': 'bob', 'apiGroup': GROUP_RBAC}],
+        'roleRef': {'kind': 'ClusterRole', 'name': 'edit', 'apiGroup': GROUP_RBAC},
+    }
     await api.post(f'/apis/{GROUP_RBAC}/v1/clusterrolebindings', role)
     bob = await world.user('bob')
     before = level.executing

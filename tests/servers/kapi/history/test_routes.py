@@ -31,9 +31,13 @@ async def test_a_user_sees_only_the_history_of_objects_that_she_may_read(site):
     diff = '/kubeling/diff?from=1h&namespace=default'
     granted = [f'/kubeling/why{MAPS}/x', f'/kubeling/history{secrets}/s', f'{MAPS}/x?asOf=0s', diff]
     never = [
-        f'{secrets}?asOf=0s', f'/kubeling/history{secrets}/s?objects=true', f'/kubeling/history{LEASES}/l',
-        f'{diff}&resources=pods', '/kubeling/diff?from=1h', '/api/v1/configmaps?asOf=0s',
-    ]  # fmt: skip
+        f'{secrets}?asOf=0s',
+        f'/kubeling/history{secrets}/s?objects=true',
+        f'/kubeling/history{LEASES}/l',
+        f'{diff}&resources=pods',
+        '/kubeling/diff?from=1h',
+        '/api/v1/configmaps?asOf=0s',
+    ]
     assert {(await server.get(path, headers=EVE)).status for path in granted} == {403}
     await grant(server, 'default', 'configmaps', 'secrets')
     assert {(await server.get(path, headers=EVE)).status for path in granted} == {200}

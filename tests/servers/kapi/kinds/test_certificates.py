@@ -47,38 +47,50 @@ async def allow(api: Any, name: str, *rules: tuple[str, str, list[str]]) -> None
 
 async def test_bundles_requests_and_their_sources_are_validated(api: Any) -> None:
     good, small = anchor('a'), ec.generate_private_key(ec.SECP224R1())
-    await refuses(api, BUNDLES.path(), [
-        (bundle('a', 'text'), 'at least one trust anchor'),
-        (bundle('a', good + anchor('b', ca=False)), 'entry 1 does not have the CA bit set'),
-        (bundle('a', good + good), 'duplicate trust anchor (indices [0 1])'),
-        (bundle('a', good.replace('CERTIFICATE', 'X')), 'entry 0 has bad block type: X'),
-        (bundle('a', good.replace('MII', 'AII', 1)), 'entry 0 does not parse'),
-        (bundle('a', good + 'x' * 2**20), 'may not be more than 1048576 bytes'),
-        (bundle('a:b', good), 'must not have ":"'),
-        (bundle('a', good, NAME) | {'metadata': {'name': 'a'}}, 'must be named with prefix example.com:pods:'),
-    ])  # fmt: skip
+    await refuses(
+        api,
+        BUNDLES.path(),
+        [
+            (bundle('a', 'text'), 'at least one trust anchor'),
+            (bundle('a', good + anchor('b', ca=False)), 'entry 1 does not have the CA bit set'),
+            (bundle('a', good + good), 'duplicate trust anchor (indices [0 1])'),
+            (bundle('a', good.replace('CERTIFICATE', 'X')), 'entry 0 has bad block type: X'),
+            (bundle('a', good.replace('MII', 'AII', 1)), 'entry 0 does not parse'),
+            (bundle('a', good + 'x' * 2**20), 'may not be more than 1048576 bytes'),
+            (bundle('a:b', good), 'must not have ":"'),
+            (bundle('a', good, NAME) | {'metadata': {'name': 'a'}}, 'must be named with prefix example.com:pods:'),
+        ],
+    )
     weak = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(small, hashes.SHA256()).public_bytes(Encoding.DER)
     forged = base64.b64decode(request()['spec']['stubPKCS10Request'])[:-40] + bytes(40)
-    await refuses(api, ASKED, [
-        (request(signerName='pods'), 'fully qualified domain and path'),
-        (request(podUID=''), 'spec.podUID'),
-        (request(signerName='kubernetes.io/a', maxExpirationSeconds=86401), 'in the range [3600, 86400]'),
-        (request(unverifiedUserAnnotations={'a': 'b'}), 'domain-prefixed'),
-        (request(stubPKCS10Request='AAAA'), 'valid PKCS#10'),
-        (request(stubPKCS10Request='AAAA' * 3414), 'may not be more than 10240 bytes'),
-        (request(stubPKCS10Request=base64.b64encode(weak).decode()), 'must use curve'),
-        (request(stubPKCS10Request=base64.b64encode(forged).decode()), 'invalid signature'),
-    ])  # fmt: skip
-    await refuses(api, f'{CORE}/pods', [
-        (pod(trusted()), 'either name or signerName'),
-        (pod(trusted(name='a', signerName=NAME)), 'only one of name and signerName'),
-        (pod(trusted(name='a', labelSelector={})), 'labelSelector must be unset'),
-        (pod(trusted('../a', name='a')), "must not contain '..'"),
-        (pod(own(keyPath='/a')), 'must be a relative path'),
-        (pod(own(keyType='RSA1024')), 'Unsupported value'),
-        (pod(own(credentialBundlePath='')), 'specify at least one of'),
-        (pod(own(), trusted('own.pem', name='a')), 'conflicting duplicate paths'),
-    ])  # fmt: skip
+    await refuses(
+        api,
+        ASKED,
+        [
+            (request(signerName='pods'), 'fully qualified domain and path'),
+            (request(podUID=''), 'spec.podUID'),
+            (request(signerName='kubernetes.io/a', maxExpirationSeconds=86401), 'in the range [3600, 86400]'),
+            (request(unverifiedUserAnnotations={'a': 'b'}), 'domain-prefixed'),
+            (request(stubPKCS10Request='AAAA'), 'valid PKCS#10'),
+            (request(stubPKCS10Request='AAAA' * 3414), 'may not be more than 10240 bytes'),
+            (request(stubPKCS10Request=base64.b64encode(weak).decode()), 'must use curve'),
+            (request(stubPKCS10Request=base64.b64encode(forged).decode()), 'invalid signature'),
+        ],
+    )
+    await refuses(
+        api,
+        f'{CORE}/pods',
+        [
+            (pod(trusted()), 'either name or signerName'),
+            (pod(trusted(name='a', signerName=NAME)), 'only one of name and signerName'),
+            (pod(trusted(name='a', labelSelector={})), 'labelSelector must be unset'),
+            (pod(trusted('../a', name='a')), "must not contain '..'"),
+            (pod(own(keyPath='/a')), 'must be a relative path'),
+            (pod(own(keyType='RSA1024')), 'Unsupported value'),
+            (pod(own(credentialBundlePath='')), 'specify at least one of'),
+            (pod(own(), trusted('own.pem', name='a')), 'conflicting duplicate paths'),
+        ],
+    )
 
 
 async def test_a_request_is_answered_once_and_with_a_certificate_that_fits_it(api: Any) -> None:
@@ -134,15 +146,23 @@ async def test_a_node_asks_only_for_what_its_own_pods_mount(world: Any, api: Any
     }
     spec = {f'{what}{end}': m.json['metadata'][end.lower()] for what, m in made.items() for end in ('Name', 'UID')}
     uid = (await api.post('/api/v1/nodes', {'metadata': {'name': 'o'}})).json['metadata']['uid']
-    await refuses(other, ASKED, [
-        (request(**spec), 'not the requesting node'),
-        (request(**spec | {'nodeName': 'o', 'nodeUID': uid}), 'is not running on node "o"'),
-    ])  # fmt: skip
-    await refuses(node, ASKED, [
-        *((request(**spec | {f'{what}UID': 'x'}), 'with the UID "x"') for what in made),
-        (request(**spec | {'serviceAccountName': 'b'}), 'does not run as the service account'),
-        (request(**spec, signerName='example.com/other'), 'does not mount'),
-    ])  # fmt: skip
+    await refuses(
+        other,
+        ASKED,
+        [
+            (request(**spec), 'not the requesting node'),
+            (request(**spec | {'nodeName': 'o', 'nodeUID': uid}), 'is not running on node "o"'),
+        ],
+    )
+    await refuses(
+        node,
+        ASKED,
+        [
+            *((request(**spec | {f'{what}UID': 'x'}), 'with the UID "x"') for what in made),
+            (request(**spec | {'serviceAccountName': 'b'}), 'does not run as the service account'),
+            (request(**spec, signerName='example.com/other'), 'does not mount'),
+        ],
+    )
     asked = (await node.post(ASKED, request(**spec))).json
     await api.get(ASKED)
     assert [(await who.get(f'{ASKED}/r')).status for who in (node, other)] == [200, 403]

@@ -18,10 +18,20 @@ async def test_a_patch_of_the_metadata_that_shares_the_rest_of_the_pod_gets_the_
     pod = {'metadata': {'name': 'p', 'labels': {'a': 'b'}}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
     assert (await api.post(PODS, pod)).status == 201
     changes = (
-        None, {}, {'labels': None}, {'labels': {'a': 'c', 'd': None}}, {'labels': {'a': 1}}, {'labels': {'a b': ''}},
-        {'annotations': {annotated.MIRROR: ''}}, {'managedFields': []}, {'finalizers': []}, {'unknown': 1},
-        {'name': 'q'}, {'$patch': 'replace', 'name': 'p'}, {'generation': 7},
-    )  # fmt: skip
+        None,
+        {},
+        {'labels': None},
+        {'labels': {'a': 'c', 'd': None}},
+        {'labels': {'a': 1}},
+        {'labels': {'a b': ''}},
+        {'annotations': {annotated.MIRROR: ''}},
+        {'managedFields': []},
+        {'finalizers': []},
+        {'unknown': 1},
+        {'name': 'q'},
+        {'$patch': 'replace', 'name': 'p'},
+        {'generation': 7},
+    )
 
     async def answers():
         replies = [await api.patch(f'{PODS}/p?dryRun=All', {'metadata': change}, kind) for change in changes]
@@ -45,9 +55,12 @@ def variants(value):
 async def test_replicas_get_the_answers_of_pods_that_are_not_remembered(api, world, monkeypatch):
     token, note = 'kube-api-access-bcdfg', 'scheduler.alpha.kubernetes.io/critical-pod'
     container = {
-        'name': 'a', 'image': 'a', 'ports': [{'containerPort': 80}], 'env': [{'name': 'a'}, {'name': 'b'}],
+        'name': 'a',
+        'image': 'a',
+        'ports': [{'containerPort': 80}],
+        'env': [{'name': 'a'}, {'name': 'b'}],
         'volumeMounts': [{'name': token, 'mountPath': '/a'}],
-    }  # fmt: skip
+    }
     spec = {'containers': [container], 'volumes': [{'name': 'a'}, {'name': token}]}
     plain = {'metadata': {'generateName': 'a', 'labels': {'a': 'a'}}, 'spec': spec}
     twice = {'volumes': [{'name': token}] * 2}

@@ -38,8 +38,9 @@ def test_a_status_write_changes_only_status_and_metadata(spec: Obj | None):
 def test_a_kind_can_keep_all_metadata_unchanged_in_a_status_write():
     new = {**stored(), 'metadata': {'name': 'a', 'managedFields': [{'manager': 'm'}]}}
     assert status_view(new, stored(), ('*',))['metadata'] == {
-        **stored()['metadata'], 'managedFields': [{'manager': 'm'}],
-    }  # fmt: skip
+        **stored()['metadata'],
+        'managedFields': [{'manager': 'm'}],
+    }
 
 
 PODS = '/api/v1/namespaces/default/pods'

@@ -25,12 +25,18 @@ TCPROUTES = STREAMROUTES[0]
 METRICS, READER, DEFINITION = 'v1beta1.metrics.k8s.io', 'system:aggregated-metrics-reader', f'tcproutes.{GROUP}'
 RELEASE = {'meta.helm.sh/release-name': 'r'}
 OLD_ROUTES = {
-    'group': GROUP, 'scope': 'Namespaced', 'names': {'kind': 'TCPRoute', 'plural': 'tcproutes'},
-    'versions': [{
-        'name': 'v1alpha2', 'served': True, 'storage': True,
-        'schema': {'openAPIV3Schema': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}},
-    }],
-}  # fmt: skip
+    'group': GROUP,
+    'scope': 'Namespaced',
+    'names': {'kind': 'TCPRoute', 'plural': 'tcproutes'},
+    'versions': [
+        {
+            'name': 'v1alpha2',
+            'served': True,
+            'storage': True,
+            'schema': {'openAPIV3Schema': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}},
+        }
+    ],
+}
 SERVER = {'group': 'metrics.k8s.io', 'version': 'v1beta1', 'groupPriorityMinimum': 100, 'versionPriority': 100}
 CHART = [
     (APISERVICES, METRICS, {'spec': SERVER | {'service': {'name': 'm', 'namespace': 'default', 'port': 443}}}),
@@ -183,8 +189,13 @@ def test_an_upgrade_makes_the_objects_of_earlier_releases_yield_and_names_the_re
 def test_the_lookup_of_a_template_sees_built_in_objects_and_the_check_of_ownership_does_not():
     clients, service = HelmClients(), '/api/v1/namespaces/kube-system/services/kube-dns'
     requests = [
-        ('a', '/api/v1', False), ('b', service, True), ('a', service, False), ('a', service, True),
-        ('a', '/apis/storage.k8s.io/v1', False), ('a', '/apis/storage.k8s.io/v1/storageclasses', False),
-        ('a', '/openapi/v3', False), ('a', service, True),
-    ]  # fmt: skip
+        ('a', '/api/v1', False),
+        ('b', service, True),
+        ('a', service, False),
+        ('a', service, True),
+        ('a', '/apis/storage.k8s.io/v1', False),
+        ('a', '/apis/storage.k8s.io/v1/storageclasses', False),
+        ('a', '/openapi/v3', False),
+        ('a', service, True),
+    ]
     assert [(peer, path, clients.hides(peer, requestinfo.of('GET', path))) for peer, path, _ in requests] == requests

@@ -116,9 +116,14 @@ async def test_a_new_object_has_a_status_because_clients_look_into_it(api: Any) 
         'replicasets': {'replicas': 0},
     }
     for plural, status in expected.items():
-        made = await api.post(f'/apis/apps/v1/namespaces/default/{plural}', {
-            'metadata': {'name': 'd'}, 'spec': spec, 'status': {'replicas': 9},
-        })  # fmt: skip
+        made = await api.post(
+            f'/apis/apps/v1/namespaces/default/{plural}',
+            {
+                'metadata': {'name': 'd'},
+                'spec': spec,
+                'status': {'replicas': 9},
+            },
+        )
         assert made.json['status'] == status
 
 
@@ -287,10 +292,12 @@ async def test_two_servers_on_one_store_never_give_out_one_address_twice(serve: 
     async with serve(storage, **small) as one, serve(storage, **small) as two:
         clients = [await w.user('admin', 'system:masters') for w in (one, two)]
         body = {'spec': {'ports': [{'port': 80}]}}
-        replies = await asyncio.gather(*(
-            clients[i % 2].post('/api/v1/namespaces/default/services', {**body, 'metadata': {'name': f's{i}'}})
-            for i in range(40)
-        ))  # fmt: skip
+        replies = await asyncio.gather(
+            *(
+                clients[i % 2].post('/api/v1/namespaces/default/services', {**body, 'metadata': {'name': f's{i}'}})
+                for i in range(40)
+            )
+        )
         assert [r.status for r in replies] == [201] * 40
         assert len({r.json['spec']['clusterIP'] for r in replies}) == 40
 

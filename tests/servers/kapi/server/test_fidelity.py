@@ -62,9 +62,15 @@ async def test_a_collection_is_deleted_a_page_at_a_time_when_a_limit_is_given(ap
     assert (await api.delete(f'{CM}?resourceVersionMatch=Exact')).status == 422
 
 
-@pytest.mark.parametrize(('body', 'why'), [
-    (b'', '(<empty>)'), (b'{"a":', '({"a":)'), (b'[]', '(5b5d)'), (b'{"a"' + b' ' * 40, '...)'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('body', 'why'),
+    [
+        (b'', '(<empty>)'),
+        (b'{"a":', '({"a":)'),
+        (b'[]', '(5b5d)'),
+        (b'{"a"' + b' ' * 40, '...)'),
+    ],
+)
 async def test_an_undecodable_body_is_refused_with_its_expected_type_and_its_beginning(api, body, why):
     reply = await api.post(CM, body, content_type='application/json')
     assert reply.status == 400
@@ -90,8 +96,9 @@ async def test_a_patch_item_without_its_merge_key_is_shown_in_the_error(api):
     change = {'spec': {'template': {'spec': {'containers': [{'image': 'x'}]}}}}
     reply = await api.patch(f'{DEPLOYMENTS}/d', change, 'strategic-merge-patch')
     assert (reply.status, reply.json['message']) == (
-        400, 'map: map[image:x] does not contain declared merge key: name',
-    )  # fmt: skip
+        400,
+        'map: map[image:x] does not contain declared merge key: name',
+    )
 
 
 async def test_a_v1beta1_eviction_is_accepted(api):

@@ -71,8 +71,10 @@ def _requests(document: Obj, rng: random.Random) -> Any:
             chosen = rng.sample(list(QUERY), rng.randrange(3))
             if method == 'delete':
                 chosen.append('dryRun')  # a real one would take away what the other examples need
-            query = '&'.join(f'{k}={quote("All" if (k, method) == ("dryRun", "delete") else rng.choice(QUERY[k]))}'
-                             for k in dict.fromkeys(chosen))  # fmt: skip
+            query = '&'.join(
+                f'{k}={quote("All" if (k, method) == ("dryRun", "delete") else rng.choice(QUERY[k]))}'
+                for k in dict.fromkeys(chosen)
+            )
             content = list(item[method].get('requestBody', {}).get('content', {'application/json': {}}))
             media = rng.choice(MEDIA) if rng.random() < 0.3 else rng.choice(content).replace('*/*', 'application/json')
             yield method.upper(), f'{where}?{query}', media, _body(item[method], rng) if method != 'get' else None
@@ -106,10 +108,24 @@ _PARTS = st.one_of(
     st.text(st.characters(blacklist_categories=('Cs',)), max_size=8).map(lambda t: quote(t, safe='')),
 )
 _HEADERS = st.dictionaries(
-    st.sampled_from(('Accept', 'Content-Type', 'Accept-Encoding', 'If-None-Match', 'Impersonate-User',
-                     'Impersonate-Group', 'User-Agent', 'Authorization', 'X-Request-Id', 'Connection', 'Upgrade')),
-    st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=40), max_size=3,
-)  # fmt: skip
+    st.sampled_from(
+        (
+            'Accept',
+            'Content-Type',
+            'Accept-Encoding',
+            'If-None-Match',
+            'Impersonate-User',
+            'Impersonate-Group',
+            'User-Agent',
+            'Authorization',
+            'X-Request-Id',
+            'Connection',
+            'Upgrade',
+        )
+    ),
+    st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=40),
+    max_size=3,
+)
 
 
 @pytest.mark.timeout(120)

@@ -16,12 +16,15 @@ DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments'
 ROLES = '/apis/rbac.authorization.k8s.io/v1/clusterroles'
 POD: Obj = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'a'}]}}
 DEPLOYMENT: Obj = {
-    'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': {'name': 'd'},
+    'apiVersion': 'apps/v1',
+    'kind': 'Deployment',
+    'metadata': {'name': 'd'},
     'spec': {
-        'replicas': 1, 'selector': {'matchLabels': {'a': 'b'}},
+        'replicas': 1,
+        'selector': {'matchLabels': {'a': 'b'}},
         'template': {'metadata': {'labels': {'a': 'b'}}, 'spec': POD['spec']},
     },
-}  # fmt: skip
+}
 
 
 def owners(obj: Obj) -> dict[str, set[str]]:

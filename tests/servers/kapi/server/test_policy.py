@@ -219,8 +219,11 @@ async def test_an_eviction_respects_the_budget(api: Any) -> None:
 
 READER = {'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods']}
 ALL = {'verbs': ['*'], 'apiGroups': ['*'], 'resources': ['*']}
-WRITES = {'verbs': ['create', 'update', 'patch', 'delete'], 'apiGroups': ['rbac.authorization.k8s.io'], 'resources': [
-    'roles', 'clusterroles', 'rolebindings', 'clusterrolebindings']}  # fmt: skip
+WRITES = {
+    'verbs': ['create', 'update', 'patch', 'delete'],
+    'apiGroups': ['rbac.authorization.k8s.io'],
+    'resources': ['roles', 'clusterroles', 'rolebindings', 'clusterrolebindings'],
+}
 SPACE = f'{RBAC}/namespaces/default'
 
 
@@ -275,8 +278,10 @@ async def attempt(client: Any, method: str, path: str, body: Any) -> Any:
         return await client.get(path, headers=body)
     if method in {'PATCH', 'APPLY'}:
         kind = 'apply-patch' if method == 'APPLY' else 'merge-patch'
-        stem = {'apiVersion': 'rbac.authorization.k8s.io/v1',
-                'kind': 'ClusterRoleBinding' if 'bindings' in path else 'ClusterRole'}  # fmt: skip
+        stem = {
+            'apiVersion': 'rbac.authorization.k8s.io/v1',
+            'kind': 'ClusterRoleBinding' if 'bindings' in path else 'ClusterRole',
+        }
         return await client.patch(path, {**stem, **body} if method == 'APPLY' else body, kind)
     return await client.call(method, path, body)
 
@@ -305,11 +310,19 @@ async def test_no_write_of_roles_or_bindings_escalates_privileges(world: Any, ap
 
 async def test_the_verbs_escalate_and_bind_allow_escalation_for_the_named_roles(world: Any, api: Any) -> None:
     lifted = [
-        {'verbs': ['escalate'], 'apiGroups': ['rbac.authorization.k8s.io'], 'resources': ['clusterroles'],
-         'resourceNames': ['named']},
-        {'verbs': ['bind'], 'apiGroups': ['rbac.authorization.k8s.io'], 'resources': ['clusterroles'],
-         'resourceNames': ['named']},
-    ]  # fmt: skip
+        {
+            'verbs': ['escalate'],
+            'apiGroups': ['rbac.authorization.k8s.io'],
+            'resources': ['clusterroles'],
+            'resourceNames': ['named'],
+        },
+        {
+            'verbs': ['bind'],
+            'apiGroups': ['rbac.authorization.k8s.io'],
+            'resources': ['clusterroles'],
+            'resourceNames': ['named'],
+        },
+    ]
     await api.post(f'{RBAC}/clusterroles', cluster_role('mine', WRITES, *lifted))
     await api.post(f'{RBAC}/clusterrolebindings', grant('mine', 'mine'))
     await api.get(f'{RBAC}/clusterrolebindings')

@@ -251,9 +251,10 @@ async def test_anonymous_users_are_refused_with_upstreams_messages(world: Any) -
     bob = await world.user('bob', 'dev')
     refused = await bob.post(CM, config_map())
     assert (refused.status, refused.json['message']) == (
-        403, 'configmaps is forbidden: User "bob" cannot create resource "configmaps" in API group "" '
+        403,
+        'configmaps is forbidden: User "bob" cannot create resource "configmaps" in API group "" '
         'in the namespace "default"',
-    )  # fmt: skip
+    )
     assert (await (await world.user()).get(CM)).status == 403
     assert (await bob.get('/metrics')).json['message'] == 'forbidden: User "bob" cannot get path "/metrics"'
 

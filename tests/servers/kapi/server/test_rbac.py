@@ -49,10 +49,11 @@ ASKED = [('', 'pods', ''), ('', 'pods', 'log'), ('apps', 'deployments', ''), ('a
          ('', 'nodes', ''), ('example.com', 'things', 'log')]  # fmt: skip
 ASKED_PATHS = ('/healthz', '/healthz/etcd', '/metrics', '/')
 CALLERS = {
-    'user': User('u', ('system:authenticated',)), 'other': User('v', ('dev', 'system:authenticated')),
+    'user': User('u', ('system:authenticated',)),
+    'other': User('v', ('dev', 'system:authenticated')),
     'account': User('system:serviceaccount:a:s', ('system:serviceaccounts', 'system:serviceaccounts:a')),
     'nobody': User('system:anonymous', ('system:unauthenticated',)),
-}  # fmt: skip
+}
 SUBJECTS = [
     {'kind': 'User', 'name': 'u'}, {'kind': 'Group', 'name': 'dev'}, {'kind': 'Group', 'name': 'u'},
     {'kind': 'ServiceAccount', 'name': 's', 'namespace': 'a'}, {'kind': 'ServiceAccount', 'name': 's'},
@@ -66,14 +67,17 @@ def some(values: Any, most: int = 2) -> st.SearchStrategy[list[Any]]:
     return st.lists(st.sampled_from(values), min_size=1, max_size=most)
 
 
-resource_rules = st.fixed_dictionaries({
-    'verbs': some((*ASKED_VERBS, '*'), 4), 'apiGroups': some(('', 'apps', '*')),
-    'resources': some(('pods', 'pods/log', '*/log', 'deployments/*', 'deployments', 'nodes', 'things', '*')),
-    'resourceNames': st.lists(st.sampled_from(['x', 'y', '*']), max_size=1),
-})  # fmt: skip
-path_rules = st.fixed_dictionaries({
-    'verbs': some(('get', 'create', '*')), 'nonResourceURLs': some(('/healthz', '/healthz/*', '/met*', '*', '/'))
-})  # fmt: skip
+resource_rules = st.fixed_dictionaries(
+    {
+        'verbs': some((*ASKED_VERBS, '*'), 4),
+        'apiGroups': some(('', 'apps', '*')),
+        'resources': some(('pods', 'pods/log', '*/log', 'deployments/*', 'deployments', 'nodes', 'things', '*')),
+        'resourceNames': st.lists(st.sampled_from(['x', 'y', '*']), max_size=1),
+    }
+)
+path_rules = st.fixed_dictionaries(
+    {'verbs': some(('get', 'create', '*')), 'nonResourceURLs': some(('/healthz', '/healthz/*', '/met*', '*', '/'))}
+)
 cluster_roles = st.fixed_dictionaries(
     {
         'rules': st.lists(st.one_of(resource_rules, path_rules), max_size=2),
@@ -82,8 +86,12 @@ cluster_roles = st.fixed_dictionaries(
     optional={'gathers': st.sampled_from([{'to': 'r'}, {'to': 'q'}])},
 )
 roles = st.fixed_dictionaries({'rules': st.lists(resource_rules, max_size=2)})
-bindings = st.tuples(st.sampled_from(['', 'a', 'b']), st.sampled_from(['Role', 'ClusterRole']),
-                     st.sampled_from(ROLE_NAMES), some(SUBJECTS))  # fmt: skip
+bindings = st.tuples(
+    st.sampled_from(['', 'a', 'b']),
+    st.sampled_from(['Role', 'ClusterRole']),
+    st.sampled_from(ROLE_NAMES),
+    some(SUBJECTS),
+)
 
 
 class Reference:
@@ -201,15 +209,19 @@ async def test_an_allow_reason_names_the_binding_the_role_and_the_subject() -> N
         return {'rules': [{'verbs': ['get'], 'apiGroups': [''], 'resources': [resource], **more}]}
 
     account = {'kind': 'ServiceAccount', 'name': 's'}
-    rbac = make([
-        (f'{GROUP}clusterroles/wide', rule('nodes')),
-        (f'{GROUP}roles/a/pods', rule('pods')),
-        (f'{GROUP}roles/a/one', rule('secrets', resourceNames=['x'])),
-        (f'{GROUP}clusterrolebindings/c', bound('ClusterRole', 'wide', {'kind': 'Group', 'name': 'dev'},
-                                                {**account, 'namespace': 'a'})),
-        (f'{GROUP}rolebindings/a/r', bound('Role', 'pods', {'kind': 'User', 'name': 'u'}, account)),
-        (f'{GROUP}rolebindings/a/x', bound('Role', 'one', {'kind': 'User', 'name': 'u'})),
-    ])  # fmt: skip
+    rbac = make(
+        [
+            (f'{GROUP}clusterroles/wide', rule('nodes')),
+            (f'{GROUP}roles/a/pods', rule('pods')),
+            (f'{GROUP}roles/a/one', rule('secrets', resourceNames=['x'])),
+            (
+                f'{GROUP}clusterrolebindings/c',
+                bound('ClusterRole', 'wide', {'kind': 'Group', 'name': 'dev'}, {**account, 'namespace': 'a'}),
+            ),
+            (f'{GROUP}rolebindings/a/r', bound('Role', 'pods', {'kind': 'User', 'name': 'u'}, account)),
+            (f'{GROUP}rolebindings/a/x', bound('Role', 'one', {'kind': 'User', 'name': 'u'})),
+        ]
+    )
 
     async def why(user: User, resource: str, name: str = '') -> str:
         return (await rbac.decide(Attributes(user, 'get', resource=resource, namespace='a', name=name))).reason
@@ -225,13 +237,19 @@ async def test_an_allow_reason_names_the_binding_the_role_and_the_subject() -> N
 
 
 async def test_aggregated_roles_and_service_accounts_count() -> None:
-    rbac = make([
-        (f'{GROUP}clusterroles/view', {'aggregationRule': {'clusterRoleSelectors': [{'matchLabels': {}}]}}),
-        (f'{GROUP}clusterroles/part', {'rules': [{'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods']}]}),
-        (f'{GROUP}rolebindings/a/b', {
-            'roleRef': {'kind': 'ClusterRole', 'name': 'view'}, 'subjects': [{'kind': 'ServiceAccount', 'name': 's'}],
-        }),
-    ])  # fmt: skip
+    rbac = make(
+        [
+            (f'{GROUP}clusterroles/view', {'aggregationRule': {'clusterRoleSelectors': [{'matchLabels': {}}]}}),
+            (f'{GROUP}clusterroles/part', {'rules': [{'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods']}]}),
+            (
+                f'{GROUP}rolebindings/a/b',
+                {
+                    'roleRef': {'kind': 'ClusterRole', 'name': 'view'},
+                    'subjects': [{'kind': 'ServiceAccount', 'name': 's'}],
+                },
+            ),
+        ]
+    )
     account = User('system:serviceaccount:a:s')
     assert (await rbac.decide(Attributes(account, 'get', resource='pods', namespace='a'))).verdict == 'allow'
     assert (await rbac.decide(Attributes(account, 'get', resource='pods', namespace='b'))).verdict == 'no opinion'
@@ -249,16 +267,26 @@ async def test_role_aggregation_is_transitive_and_survives_cycles() -> None:
     def gathering(label: str, **more: Any) -> dict[str, Any]:
         return {'aggregationRule': {'clusterRoleSelectors': [{'matchLabels': {'to': label}}]}, **more}
 
-    rbac = make([
-        (f'{GROUP}clusterroles/top', gathering('top', labels={'to': 'middle'})),
-        (f'{GROUP}clusterroles/middle', gathering('middle', labels={'to': 'top'})),
-        (f'{GROUP}clusterroles/part', {
-            'rules': [{'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods']}], 'labels': {'to': 'middle'},
-        }),
-        (f'{GROUP}clusterrolebindings/b', {
-            'roleRef': {'kind': 'ClusterRole', 'name': 'top'}, 'subjects': [{'kind': 'User', 'name': 'u'}],
-        }),
-    ])  # fmt: skip
+    rbac = make(
+        [
+            (f'{GROUP}clusterroles/top', gathering('top', labels={'to': 'middle'})),
+            (f'{GROUP}clusterroles/middle', gathering('middle', labels={'to': 'top'})),
+            (
+                f'{GROUP}clusterroles/part',
+                {
+                    'rules': [{'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods']}],
+                    'labels': {'to': 'middle'},
+                },
+            ),
+            (
+                f'{GROUP}clusterrolebindings/b',
+                {
+                    'roleRef': {'kind': 'ClusterRole', 'name': 'top'},
+                    'subjects': [{'kind': 'User', 'name': 'u'}],
+                },
+            ),
+        ]
+    )
     assert (await rbac.decide(Attributes(User('u'), 'get', resource='pods', namespace='a'))).verdict == 'allow'
     assert (await rbac.decide(Attributes(User('u'), 'list', resource='pods', namespace='a'))).verdict == 'no opinion'
 

@@ -155,8 +155,12 @@ async def test_interactive_clients_get_indented_json_and_programs_do_not(api: An
     await fill(api, 'a')
     curl = {'User-Agent': 'curl/8.5.0'}
     for path, headers, indented in (
-        ('', {}, False), ('', curl, True), ('?pretty=true', {}, True), ('?pretty=0', curl, False), ('x', curl, True),
-    ):  # fmt: skip
+        ('', {}, False),
+        ('', curl, True),
+        ('?pretty=true', {}, True),
+        ('?pretty=0', curl, False),
+        ('x', curl, True),
+    ):
         reply = await api.get(f'{CM}/a{path}', headers=headers)
         assert reply.text.startswith('{\n  "') is indented, (path, headers)
         assert reply.json['kind'] in {'ConfigMap', 'Status'}

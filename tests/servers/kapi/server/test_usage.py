@@ -92,14 +92,16 @@ async def test_a_pod_is_shown_with_what_each_container_uses(world: Any) -> None:
     got = (await world.api.get(f'{GROUP}/namespaces/default/pods/web')).json
     assert got['metadata'].pop('creationTimestamp')
     assert got == {
-        'kind': 'PodMetrics', 'apiVersion': 'metrics.k8s.io/v1beta1',
+        'kind': 'PodMetrics',
+        'apiVersion': 'metrics.k8s.io/v1beta1',
         'metadata': {'name': 'web', 'namespace': 'default', 'labels': {'app': 'web'}},
-        'timestamp': AT, 'window': '10.004s',
+        'timestamp': AT,
+        'window': '10.004s',
         'containers': [
             {'name': 'a', 'usage': {'cpu': '123456789n', 'memory': '4100Ki'}},
             {'name': 'b', 'usage': {'cpu': '5m', 'memory': '1Mi'}},
         ],
-    }  # fmt: skip
+    }
 
 
 async def test_a_node_is_shown_with_what_it_uses(world: Any) -> None:
@@ -169,8 +171,9 @@ async def test_metrics_cannot_be_written_or_watched(world: Any) -> None:
 async def test_the_metrics_group_appears_in_discovery(world: Any) -> None:
     legacy = (await world.api.get(GROUP)).json['resources']
     assert [(r['name'], r['kind'], r['verbs']) for r in legacy] == [
-        ('nodes', 'NodeMetrics', ['get', 'list']), ('pods', 'PodMetrics', ['get', 'list']),
-    ]  # fmt: skip
+        ('nodes', 'NodeMetrics', ['get', 'list']),
+        ('pods', 'PodMetrics', ['get', 'list']),
+    ]
     accept = {'Accept': 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList'}
     groups = (await world.api.get('/apis', headers=accept)).json['items']
     assert 'metrics.k8s.io' in {g['metadata']['name'] for g in groups}

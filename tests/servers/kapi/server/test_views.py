@@ -47,8 +47,14 @@ async def test_an_event_is_the_same_object_in_both_groups(api):
 
 async def test_events_k8s_io_events_are_selected_and_watched_by_their_own_field_names(api):
     async with api.watch(f'{NEW_EVENTS}?watch=true&fieldSelector=regarding.name%3Dp') as next_event:
-        await api.post(EVENTS, {'metadata': {'name': 'old'}, 'message': 'm', 'involvedObject': {
-            'kind': 'Pod', 'namespace': 'default', 'name': 'p'}})  # fmt: skip
+        await api.post(
+            EVENTS,
+            {
+                'metadata': {'name': 'old'},
+                'message': 'm',
+                'involvedObject': {'kind': 'Pod', 'namespace': 'default', 'name': 'p'},
+            },
+        )
         seen = await next_event()
     assert (seen['object']['apiVersion'], seen['object']['note']) == ('events.k8s.io/v1', 'm')
     listed = (await api.get(f'{NEW_EVENTS}?fieldSelector=regarding.name%3Dq')).json
@@ -225,10 +231,11 @@ async def test_a_proxied_request_reaches_the_pod_without_the_clients_credentials
 
 
 FORMS = {
-    'json': 'application/json', 'yaml': 'application/yaml',
+    'json': 'application/json',
+    'yaml': 'application/yaml',
     'table': 'application/json;as=Table;v=v1;g=meta.k8s.io',
     'partial': 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io',
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize('form', FORMS)

@@ -94,15 +94,19 @@ async def test_a_body_with_a_broken_later_chunk_gets_a_client_error(said, api):
     assert (await api.get('/livez')).text == 'ok'
 
 
-WHOLE = (sized(JSON, BODY), JSON + b'Transfer-Encoding: chunked\r\n\r\n19\r\n' + BODY + b'\r\n0\r\n\r\n',
-         sized(PROTOBUF, b'k8s\x00\n\x0f\n\x02v1\x12\tConfigMap\x12\x05\n\x03\n\x01a'))  # fmt: skip
+WHOLE = (
+    sized(JSON, BODY),
+    JSON + b'Transfer-Encoding: chunked\r\n\r\n19\r\n' + BODY + b'\r\n0\r\n\r\n',
+    sized(PROTOBUF, b'k8s\x00\n\x0f\n\x02v1\x12\tConfigMap\x12\x05\n\x03\n\x01a'),
+)
 
 
 @settings(max_examples=60, derandomize=True)
 @given(
-    whole=st.sampled_from(WHOLE), noise=st.binary(min_size=1, max_size=4),
+    whole=st.sampled_from(WHOLE),
+    noise=st.binary(min_size=1, max_size=4),
     place=st.tuples(st.integers(0, 250), st.booleans()),
-)  # fmt: skip
+)
 async def test_a_garbled_request_never_breaks_the_server(said, api, whole, noise, place):
     at, cut = place[0] % len(whole), place[1]
     garbled = whole[:at] + noise + (b'' if cut else whole[at:])

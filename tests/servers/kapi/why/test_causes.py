@@ -167,10 +167,16 @@ async def test_the_advised_commands_create_the_missing_classes(cluster):
         make('PersistentVolumeClaim', 'data', spec=size | {'storageClassName': 'local-path'}),
         pod({'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'data'}}]}),
         ingress(ingressClassName='traefik'),
-        make('Gateway', 'g', GATEWAY_API, spec={
-            'gatewayClassName': 'istio', 'listeners': [{'name': 'web', 'port': 80, 'protocol': 'HTTP'}],
-        }),
-    )  # fmt: skip
+        make(
+            'Gateway',
+            'g',
+            GATEWAY_API,
+            spec={
+                'gatewayClassName': 'istio',
+                'listeners': [{'name': 'web', 'port': 80, 'protocol': 'HTTP'}],
+            },
+        ),
+    )
     for target in ('pod/x', 'ingress/web', 'gateway/g'):
         text = await cluster.says(target, 'Class "', 'does not exist')
         await cluster.set_up(json.loads(shlex.split(advised(text, 'echo'))[1]), wait='30s')

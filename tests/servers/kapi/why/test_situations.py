@@ -198,10 +198,12 @@ async def test_the_refusal_of_a_webhook_is_explained_for_a_workload_and_for_a_po
     async with server:
         bundle = base64.b64encode((authority.directory / 'ca.crt').read_bytes()).decode()
         hook = {
-            'name': 'labels.example.com', 'sideEffects': 'None', 'admissionReviewVersions': ['v1'],
+            'name': 'labels.example.com',
+            'sideEffects': 'None',
+            'admissionReviewVersions': ['v1'],
             'clientConfig': {'url': f'https://127.0.0.1:{server.port}/', 'caBundle': bundle},
             'rules': [{'operations': ['CREATE'], 'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['pods']}],
-        }  # fmt: skip
+        }
         await cluster.set_up(make('ValidatingWebhookConfiguration', 'labels', ADMISSION, webhooks=[hook]), workload())
         with pytest.raises(ApiError):
             await cluster.apply(pod())
@@ -254,9 +256,13 @@ async def test_a_stuck_finalizer_is_found_inside_its_namespace(cluster):
     await cluster.delete('namespace/old')
     await cluster.clock.advance('10s')
     await cluster.says(
-        'namespace/old', 'configmap/held', 'waits for the finalizer "example.com/backup"', 'added by kubeling-test',
-        'kctl patch configmap/held -n old --type json', 'Who deleted it?',
-    )  # fmt: skip
+        'namespace/old',
+        'configmap/held',
+        'waits for the finalizer "example.com/backup"',
+        'added by kubeling-test',
+        'kctl patch configmap/held -n old --type json',
+        'Who deleted it?',
+    )
 
 
 async def test_an_ownership_conflict_names_the_other_manager_and_a_fight_names_both(cluster):

@@ -38,9 +38,13 @@ async def test_load_scales_a_deployment_up(admin, agent, controllers, until, mon
     for p in (await admin.list(PODS, 'default')).items:
         await admin.patch(PODS, name_of(p), {'status': {'startTime': OLD}}, 'default', subresource='status')
     target = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web'}
-    await admin.create(HORIZONTALPODAUTOSCALERS, {
-        'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': {'scaleTargetRef': target, 'maxReplicas': 3},
-    })  # fmt: skip
+    await admin.create(
+        HORIZONTALPODAUTOSCALERS,
+        {
+            'metadata': {'name': 'web', 'namespace': 'default'},
+            'spec': {'scaleTargetRef': target, 'maxReplicas': 3},
+        },
+    )
     await controllers('horizontalpodautoscaler')
 
     async def scaled() -> bool:
@@ -51,5 +55,6 @@ async def test_load_scales_a_deployment_up(admin, agent, controllers, until, mon
     await until(scaled)
     h = await admin.get(HORIZONTALPODAUTOSCALERS, 'web', 'default')
     assert h['status']['currentMetrics'][0]['resource']['current'] == {
-        'averageUtilization': 150, 'averageValue': '150m'
-    }  # fmt: skip
+        'averageUtilization': 150,
+        'averageValue': '150m',
+    }

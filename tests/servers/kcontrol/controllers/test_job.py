@@ -1,4 +1,3 @@
-# ruff: noqa: E501
 """Jobs: each completion is counted once, whatever crashes in between; policies, deadlines, end to end."""
 
 from __future__ import annotations
@@ -21,9 +20,17 @@ from kcore.meta.objects import condition_is, is_pod_finished
 
 
 def job(**spec) -> dict:
-    base = {'parallelism': 1, 'completions': 1, 'backoffLimit': 6, 'completionMode': 'NonIndexed',
-            'selector': {'matchLabels': {'job': 'j'}},
-            'template': {'metadata': {'labels': {'job': 'j'}}, 'spec': {'restartPolicy': 'Never', 'containers': [{'name': 'c', 'image': 'x'}]}}}  # fmt: skip
+    base = {
+        'parallelism': 1,
+        'completions': 1,
+        'backoffLimit': 6,
+        'completionMode': 'NonIndexed',
+        'selector': {'matchLabels': {'job': 'j'}},
+        'template': {
+            'metadata': {'labels': {'job': 'j'}},
+            'spec': {'restartPolicy': 'Never', 'containers': [{'name': 'c', 'image': 'x'}]},
+        },
+    }
     return {'metadata': {'name': 'j', 'namespace': 'default', 'uid': 'j'}, 'spec': {**base, **spec}}
 
 
@@ -82,9 +89,11 @@ class World:
 
 @settings(max_examples=120, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
-    completions=st.integers(1, 8), parallelism=st.integers(1, 5), indexed=st.booleans(),
+    completions=st.integers(1, 8),
+    parallelism=st.integers(1, 5),
+    indexed=st.booleans(),
     seed=st.integers(0, 10**6),
-)  # fmt: skip
+)
 def test_completions_are_counted_once_through_crashes(completions, parallelism, indexed, seed, now):
     chance = random.Random(seed)
     mode = 'Indexed' if indexed else 'NonIndexed'
@@ -110,8 +119,11 @@ def test_completions_are_counted_once_through_crashes(completions, parallelism, 
 
 @settings(max_examples=80, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
-    completions=st.integers(1, 6), parallelism=st.integers(1, 4), limit=st.integers(0, 2), seed=st.integers(0, 10**6),
-)  # fmt: skip
+    completions=st.integers(1, 6),
+    parallelism=st.integers(1, 4),
+    limit=st.integers(0, 2),
+    seed=st.integers(0, 10**6),
+)
 def test_each_index_has_its_own_backoff_limit_through_crashes(completions, parallelism, limit, seed, now):
     chance = random.Random(seed)
     spec = {'completions': completions, 'parallelism': parallelism, 'completionMode': 'Indexed'}
@@ -139,8 +151,13 @@ def test_each_index_has_its_own_backoff_limit_through_crashes(completions, paral
 
 def test_a_fail_index_rule_fails_one_index_and_too_many_failed_indexes_end_the_job(now):
     rule = {'action': 'FailIndex', 'onExitCodes': {'operator': 'In', 'values': [42]}}
-    spec = {'completionMode': 'Indexed', 'completions': 4, 'parallelism': 4, 'backoffLimitPerIndex': 3,
-            'podFailurePolicy': {'rules': [rule]}}  # fmt: skip
+    spec = {
+        'completionMode': 'Indexed',
+        'completions': 4,
+        'parallelism': 4,
+        'backoffLimitPerIndex': 3,
+        'podFailurePolicy': {'rules': [rule]},
+    }
     pods = [pod('a', 'Failed', index=1, codes=[42]), pod('b', 'Running', index=0)]
     step = jobs.plan(job(**spec), pods, now)
     assert step.status['failedIndexes'] == '1'
@@ -238,11 +255,13 @@ def test_a_work_queue_job_is_done_when_one_pod_succeeded_and_all_have_ended(now)
 
 
 def test_exit_codes_and_conditions_drive_the_failure_policy():
-    policy = {'rules': [
-        {'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'values': [42]}},
-        {'action': 'Ignore', 'onPodConditions': [{'type': 'DisruptionTarget', 'status': 'True'}]},
-        {'action': 'Count', 'onExitCodes': {'operator': 'NotIn', 'values': [1]}},
-    ]}  # fmt: skip
+    policy = {
+        'rules': [
+            {'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'values': [42]}},
+            {'action': 'Ignore', 'onPodConditions': [{'type': 'DisruptionTarget', 'status': 'True'}]},
+            {'action': 'Count', 'onExitCodes': {'operator': 'NotIn', 'values': [1]}},
+        ]
+    }
     made = job(podFailurePolicy=policy)
     action, text = action_of(made, pod('a', 'Failed', codes=[42]))
     assert action == 'FailJob'
@@ -255,8 +274,12 @@ def test_exit_codes_and_conditions_drive_the_failure_policy():
 
 
 def test_an_ignored_failure_does_not_count_and_a_fatal_one_ends_the_job(now):
-    policy = {'rules': [{'action': 'Ignore', 'onExitCodes': {'operator': 'In', 'values': [3]}},
-                        {'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'values': [42]}}]}  # fmt: skip
+    policy = {
+        'rules': [
+            {'action': 'Ignore', 'onExitCodes': {'operator': 'In', 'values': [3]}},
+            {'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'values': [42]}},
+        ]
+    }
     ignored = jobs.plan(job(podFailurePolicy=policy, backoffLimit=0), [pod('a', 'Failed', codes=[3])], now)
     assert types(ignored.status) == {}
     assert len(ignored.release) == 1
@@ -338,8 +361,10 @@ async def test_pods_that_a_job_left_behind_can_be_deleted(admin, agent, controll
 async def test_a_job_counts_a_pod_that_it_adopted(admin, agent, controllers, until):
     made = job(manualSelector=True)
     del made['metadata']['uid']
-    found = {'metadata': {'name': 'found', 'namespace': 'default', 'labels': {'job': 'j'}},
-             'spec': {**made['spec']['template']['spec'], 'nodeName': 'node-1'}}  # fmt: skip
+    found = {
+        'metadata': {'name': 'found', 'namespace': 'default', 'labels': {'job': 'j'}},
+        'spec': {**made['spec']['template']['spec'], 'nodeName': 'node-1'},
+    }
     await admin.create(PODS, {'apiVersion': 'v1', 'kind': 'Pod', **found})
     await controllers('job', 'job-orphans')
     await admin.create(JOBS, made)

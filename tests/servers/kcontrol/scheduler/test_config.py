@@ -19,10 +19,14 @@ async def test_the_manuals_configuration_packs_one_deployment_and_spreads_anothe
                 'containers': [{'name': 'c', 'image': 'web', 'resources': {'requests': {'cpu': '1'}}}],
             }
             template = {'metadata': {'labels': {'app': name}}, 'spec': spec}
-            await cluster.apply({
-                'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': {'name': name},
-                'spec': {'replicas': 3, 'selector': {'matchLabels': {'app': name}}, 'template': template},
-            })  # fmt: skip
+            await cluster.apply(
+                {
+                    'apiVersion': 'apps/v1',
+                    'kind': 'Deployment',
+                    'metadata': {'name': name},
+                    'spec': {'replicas': 3, 'selector': {'matchLabels': {'app': name}}, 'template': template},
+                }
+            )
             await cluster.clock.advance('5s')
             events = [e for e in await cluster.list('events') if e.get('reportingComponent') == name]
             assert [e['reason'] for e in events] == ['Scheduled'] * 3

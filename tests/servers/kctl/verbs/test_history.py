@@ -43,8 +43,11 @@ def test_why_with_a_type_explains_the_objects_that_have_a_problem(space):
         service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': name, 'labels': {'n': name}}}
         assert space('apply', '-f', '-', stdin=json.dumps(service | {'spec': spec})).code == 0
     assert re.findall(r'== (\S+)|labels (app=.)', space('why', 'svc,cm').out) == [
-        ('service/a', ''), ('', 'app=a'), ('service/b', ''), ('', 'app=b'),
-    ]  # fmt: skip
+        ('service/a', ''),
+        ('', 'app=a'),
+        ('service/b', ''),
+        ('', 'app=b'),
+    ]
     (only,) = json.loads(space('why', 'svc', '-l', 'n=b', '-o', 'json').out)['items']
     assert only['object']['name'] == 'b'
 

@@ -104,11 +104,26 @@ class Handler(BaseHTTPRequestHandler):
 
 def _discovery(root: str) -> dict[str, Any]:
     items = [
-        {'metadata': {'name': group}, 'versions': [{'version': version, 'resources': [
-            {'resource': r, 'responseKind': {'kind': k}, 'scope': 'Namespaced', 'shortNames': [s], 'verbs': ['get']}
-            for r, k, s in resources]}]}
+        {
+            'metadata': {'name': group},
+            'versions': [
+                {
+                    'version': version,
+                    'resources': [
+                        {
+                            'resource': r,
+                            'responseKind': {'kind': k},
+                            'scope': 'Namespaced',
+                            'shortNames': [s],
+                            'verbs': ['get'],
+                        }
+                        for r, k, s in resources
+                    ],
+                }
+            ],
+        }
         for group, version, resources in RESOURCES[root]
-    ]  # fmt: skip
+    ]
     return {'kind': 'APIGroupDiscoveryList', 'items': items}
 
 
@@ -116,13 +131,17 @@ def _discovery(root: str) -> dict[str, Any]:
 def kctl(tmp_path, capfdbinary) -> Iterator[Any]:
     server = ThreadingHTTPServer(('127.0.0.1', 0), Handler)
     config = tmp_path / 'config'
-    config.write_text(json.dumps({
-        'current-context': 'c',
-        'contexts': [{'name': 'c', 'context': {'cluster': 'c'}}],
-        'clusters': [
-            {'name': 'c', 'cluster': {'server': f'http://127.0.0.1:{server.server_address[1]}'}},
-        ],
-    }))  # fmt: skip
+    config.write_text(
+        json.dumps(
+            {
+                'current-context': 'c',
+                'contexts': [{'name': 'c', 'context': {'cluster': 'c'}}],
+                'clusters': [
+                    {'name': 'c', 'cluster': {'server': f'http://127.0.0.1:{server.server_address[1]}'}},
+                ],
+            }
+        )
+    )
 
     def call(*args: str) -> tuple[int, str, str]:
         capfdbinary.readouterr()
@@ -182,8 +201,10 @@ def test_following_several_logs_has_a_limit(kctl):
 
 def test_a_missing_pod_is_named(kctl):
     assert kctl('logs', 'no') == (
-        1, '', 'error: error from server (NotFound): pods "no" not found in namespace "default"\n'
-    )  # fmt: skip
+        1,
+        '',
+        'error: error from server (NotFound): pods "no" not found in namespace "default"\n',
+    )
 
 
 def test_a_busy_server_is_asked_again(kctl):
@@ -192,11 +213,15 @@ def test_a_busy_server_is_asked_again(kctl):
 
 def test_an_unreachable_server_is_reported_in_one_line(tmp_path, capfd):
     config = tmp_path / 'config'
-    config.write_text(json.dumps({
-        'current-context': 'c',
-        'contexts': [{'name': 'c', 'context': {'cluster': 'c'}}],
-        'clusters': [{'name': 'c', 'cluster': {'server': 'http://127.0.0.1:1'}}],
-    }))  # fmt: skip
+    config.write_text(
+        json.dumps(
+            {
+                'current-context': 'c',
+                'contexts': [{'name': 'c', 'context': {'cluster': 'c'}}],
+                'clusters': [{'name': 'c', 'cluster': {'server': 'http://127.0.0.1:1'}}],
+            }
+        )
+    )
     assert main(['--kubeconfig', str(config), 'get', 'pods']) == 1
     assert capfd.readouterr().err == (
         'The connection to the server 127.0.0.1:1 was refused - did you specify the right host or port?\n'

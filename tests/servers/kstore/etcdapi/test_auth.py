@@ -98,10 +98,14 @@ async def test_a_member_that_has_missed_the_enabling_of_auth_lets_nobody_past_it
     forged: list[bytes] = []
     behind.member.router.submit(Op.WRITE, Command(Action.COMPACT, [1]).encode(), forged.append)
     attempts = asyncio.gather(
-        with_token.call('KV/Put', key=b'a'), ask(with_token, 'KeepAlive', {'ID': 1}),
-        anonymous.call('KV/Put', key=b'b'), anonymous.call('KV/Range', key=b'a'), reader.get(b'a'), reader.leases(),
+        with_token.call('KV/Put', key=b'a'),
+        ask(with_token, 'KeepAlive', {'ID': 1}),
+        anonymous.call('KV/Put', key=b'b'),
+        anonymous.call('KV/Range', key=b'a'),
+        reader.get(b'a'),
+        reader.leases(),
         return_exceptions=True,
-    )  # fmt: skip
+    )
     await asyncio.sleep(0.05)
     store.world.net.heal()
     outcomes = [type(outcome).__name__ for outcome in await attempts]
@@ -278,10 +282,20 @@ async def test_a_certificate_names_its_user_and_the_native_protocol_is_open_to_r
             await door[name].call('KV/Put', key=b'/a')
         one = native[name]
         for attempt in (
-            one.get(b'/app/a'), one.get(b'/app/a', serializable=True), one.put(b'/app/a', b''), one.revision(),
-            one.leases(), one.lease_ttl(1), one.lease_keepalive(1), one.usage(), one.content_hash(), one.defragment(),
-            one.member_remove(1), anext(one.snapshot()), one.watch(b'/app/a', None, revision=1).__aenter__(),
-        ):  # fmt: skip
+            one.get(b'/app/a'),
+            one.get(b'/app/a', serializable=True),
+            one.put(b'/app/a', b''),
+            one.revision(),
+            one.leases(),
+            one.lease_ttl(1),
+            one.lease_keepalive(1),
+            one.usage(),
+            one.content_hash(),
+            one.defragment(),
+            one.member_remove(1),
+            anext(one.snapshot()),
+            one.watch(b'/app/a', None, revision=1).__aenter__(),
+        ):
             with pytest.raises(Denied, match='auth is enabled: use etcdctl'):
                 await attempt
     for name in ('root', 'api'):

@@ -49,9 +49,11 @@ async def through_status(admin, resource, obj: Obj) -> None:
     """Check that a condition written by update and by patch of the status survives the controller's own writes."""
     name = obj['metadata']['name']
     for number, condition in enumerate(
-        ({'type': 'StatusUpdate', 'status': 'True', 'reason': 'E2E', 'message': 'Set from e2e test'},
-         {'type': 'StatusPatched', 'status': 'True'})
-    ):  # fmt: skip
+        (
+            {'type': 'StatusUpdate', 'status': 'True', 'reason': 'E2E', 'message': 'Set from e2e test'},
+            {'type': 'StatusPatched', 'status': 'True'},
+        )
+    ):
         if number == 0:
             found = unversioned(await admin.get(resource, name, 'default', subresource='status'))
             held = [*found['status'].get('conditions', ()), condition]

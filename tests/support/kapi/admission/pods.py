@@ -6,9 +6,11 @@ from typing import Any
 
 CORE = '/api/v1/namespaces/default'
 GOOD = {
-    'allowPrivilegeEscalation': False, 'capabilities': {'drop': ['ALL']}, 'runAsNonRoot': True,
+    'allowPrivilegeEscalation': False,
+    'capabilities': {'drop': ['ALL']},
+    'runAsNonRoot': True,
     'seccompProfile': {'type': 'RuntimeDefault'},
-}  # fmt: skip
+}
 
 
 def pod(name: str = 'p', *, security: Any = None, resources: Any = None, **spec: Any) -> dict[str, Any]:

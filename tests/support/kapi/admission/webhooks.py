@@ -58,9 +58,14 @@ def configuration(authority: Any, port: int, name: str = 'w', **more: Any) -> di
     bundle = base64.b64encode((authority.directory / 'ca.crt').read_bytes()).decode()
     client = {'url': f'https://localhost:{port}/hook', 'caBundle': bundle}
     hook = {
-        'name': f'{name}.example.com', 'clientConfig': client, 'rules': [RULE], 'sideEffects': 'None',
-        'admissionReviewVersions': ['v1'], 'timeoutSeconds': 30, **more,
-    }  # fmt: skip
+        'name': f'{name}.example.com',
+        'clientConfig': client,
+        'rules': [RULE],
+        'sideEffects': 'None',
+        'admissionReviewVersions': ['v1'],
+        'timeoutSeconds': 30,
+        **more,
+    }
     return {'metadata': {'name': name}, 'webhooks': [hook]}
 
 

@@ -85,9 +85,13 @@ class Site:
         host, port, unused = self.world.host(name), next(self._ports), self.folder / 'tokens'
         env = replace(host.env, disk=InlineDisk(), clock=WrongClock(host.env.clock, clock_error_s))
         config = ApiConfig(
-            storage='kstore://shared', tls_cert=unused, tls_key=unused, client_ca=self.ca, token_auth_file=unused,
+            storage='kstore://shared',
+            tls_cert=unused,
+            tls_key=unused,
+            client_ca=self.ca,
+            token_auth_file=unused,
             **{'history_dir': self.folder / name, 'encryption_key_file': self.folder / 'keys', **settings},
-        )  # fmt: skip
+        )
         server = Server(f'http://{name}:{port}', http.session(self.env, headers=user('alice') | {'User-Agent': 'app'}))
         api = server.api = ApiServer(config, env, encrypted(self.store, config.encryption_key_file, env))
         await api.cache.start()

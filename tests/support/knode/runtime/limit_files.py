@@ -18,10 +18,16 @@ async def output(rig, handle, script, variables=(), shared=()):
     for name in ('bin', 'lib', 'lib64'):
         (layer / name).symlink_to(f'usr/{name}')
     record = await rig.start(
-        handle, '/bin/sh', '-c', script, cwd='/', limits=LIMITS, env=dict(variables),
+        handle,
+        '/bin/sh',
+        '-c',
+        script,
+        cwd='/',
+        limits=LIMITS,
+        env=dict(variables),
         root=Root([str(layer)], str(image / 'upper'), str(image / 'work')),
         mounts=[Mount(path, path, read_only=True) for path in ('/usr', '/etc', *shared)],
-    )  # fmt: skip
+    )
     await until(lambda: rig.record(handle, record.id).finished_ns, within_s=600)
     assert record.started_ns, record.message
     return [line.split(' ', 3)[3] for line in Path(record.log).read_text().splitlines()]

@@ -22,9 +22,12 @@ def missing(monkeypatch):
 def layout(layout, env, tmp_path, missing):
     (tmp_path / 'passphrase').write_bytes(b'\xef\xbb\xbfsecret\r\n')
     scheduled = replace(
-        layout, backup_schedule='@every 24h', backup_dir=f'{tmp_path}/backups', backup_keep=2,
+        layout,
+        backup_schedule='@every 24h',
+        backup_dir=f'{tmp_path}/backups',
+        backup_keep=2,
         backup_passphrase_file=f'{tmp_path}/passphrase',
-    )  # fmt: skip
+    )
     options.check(scheduled, env)
     return scheduled
 

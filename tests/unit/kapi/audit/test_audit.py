@@ -79,8 +79,12 @@ def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: 
     log.close()
     names = sorted(p.name for p in tmp_path.iterdir())
     assert names[-2:] == ['audit.log.1', 'audit.log.2']
-    kept = [orjson.loads(line)['n'] for name in ('audit.log.2', 'audit.log.1', 'audit.log')
-            if (tmp_path / name).exists() for line in (tmp_path / name).read_bytes().splitlines()]  # fmt: skip
+    kept = [
+        orjson.loads(line)['n']
+        for name in ('audit.log.2', 'audit.log.1', 'audit.log')
+        if (tmp_path / name).exists()
+        for line in (tmp_path / name).read_bytes().splitlines()
+    ]
     assert kept == list(range(20 - len(kept), 20))
 
 

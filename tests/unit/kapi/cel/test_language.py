@@ -110,9 +110,14 @@ def test_only_a_stored_expression_may_use_features_that_upstream_lacks(source, w
         check(source, {'o': DYN}, NEW)
 
 
-@pytest.mark.parametrize(('source', 'refusing', 'accepting'), [
-    ("isSemver('1.2.3')", '1.33', '1.34'), ('[2, 1].sort()', '1.34', '1.35'), ('[1].sortBy(n, -n)', '1.34', '1.35'),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('source', 'refusing', 'accepting'),
+    [
+        ("isSemver('1.2.3')", '1.33', '1.34'),
+        ('[2, 1].sort()', '1.34', '1.35'),
+        ('[1].sortBy(n, -n)', '1.34', '1.35'),
+    ],
+)
 def test_a_library_is_accepted_one_release_after_its_introduction(source, refusing, accepting):
     check(source, {}, for_new_expressions(gates_of(accepting)))
     check(source, {}, of_release(gates_of(refusing)))
@@ -163,10 +168,15 @@ def test_random_text_compiles_or_is_refused():
     assert accepted > 100
 
 
-@pytest.mark.parametrize('source', [
-    "['a']" + '.map(s, s + s)' * 40, "['aa']" + ".map(s, s.replace('a', s))" * 9, 'lists.range(99999999999)',
-    '[lists.range(999)].all(l, l.all(a, l.all(b, true))) || true',
-])  # fmt: skip
+@pytest.mark.parametrize(
+    'source',
+    [
+        "['a']" + '.map(s, s + s)' * 40,
+        "['aa']" + ".map(s, s.replace('a', s))" * 9,
+        'lists.range(99999999999)',
+        '[lists.range(999)].all(l, l.all(a, l.all(b, true))) || true',
+    ],
+)
 def test_an_expensive_expression_is_stopped(source):
     with pytest.raises(OverBudget, match=r'actual cost limit exceeded \(1000000\)'):
         Budget().evaluate(source, {})
@@ -176,8 +186,9 @@ def test_no_cel_function_leaks_a_python_exception():
     samples = Budget().evaluate(
         """[0, -1, 9223372036854775807, 1u, 1e308, 0.0 / 0.0, true, null, '', '%s%f(', '25:00', b'\\xff', [],
         [1e308, 1e308], {'a': 1}, duration('1s'), timestamp('9999-12-31T23:59:59Z'), optional.none(), quantity('9E'),
-        ip('::1'), cidr('1.0.0.0/8'), format.uri(), format.datetime(), format.byte(), 'é', [[1], 'a']]""", {},
-    )  # fmt: skip
+        ip('::1'), cidr('1.0.0.0/8'), format.uri(), format.datetime(), format.byte(), 'é', [[1], 'a']]""",
+        {},
+    )
     calls = 0
     for name, overloads in FUNCTIONS.items():
         for overload in overloads if name != 'lists.range' else ():

@@ -27,8 +27,11 @@ def plain(kind: str, most: int | None = None) -> dict[str, Any]:
     return limited({'type': kind}, 'maxLength', most) if kind == 'string' else {'type': kind}
 
 
-NEEDY = {'type': 'object', 'properties': {'required': {'type': 'string'}, 'other': {'type': 'string'}},
-         'required': ['required']}  # fmt: skip
+NEEDY = {
+    'type': 'object',
+    'properties': {'required': {'type': 'string'}, 'other': {'type': 'string'}},
+    'required': ['required'],
+}
 NUMBERS = {'type': 'object', 'additionalProperties': plain('number')}
 BEFORE_AFTER = {'before': plain('string', 2), 'after': plain('string', 4)}
 
@@ -169,8 +172,12 @@ def test_rules_that_are_cheap_alone_can_be_too_expensive_together():
 
 
 def test_a_message_expression_of_unbounded_size_is_refused():
-    props = object_of(spec={**object_of(n={'type': 'integer'}), 'x-kubernetes-validations': [
-        {'rule': 'self.n > 1', 'messageExpression': "'it is ' + string(self.n)"}]})  # fmt: skip
+    props = object_of(
+        spec={
+            **object_of(n={'type': 'integer'}),
+            'x-kubernetes-validations': [{'rule': 'self.n > 1', 'messageExpression': "'it is ' + string(self.n)"}],
+        }
+    )
     at = 'spec.validation.openAPIV3Schema.properties[spec].x-kubernetes-validations[0].messageExpression'
     text = 'Forbidden: estimated messageExpression cost exceeds budget by factor of more than 100x'
     assert complaints(props)[0] == (at, text)

@@ -36,8 +36,12 @@ def test_a_rule_compares_fields_and_its_error_names_the_path() -> None:
 
 
 def test_message_expression_reason_and_field_path_shape_a_rules_error() -> None:
-    props = ruled('self.min <= self.max', messageExpression="'min is ' + string(self.min)",
-                  reason='FieldValueForbidden', fieldPath='.min')  # fmt: skip
+    props = ruled(
+        'self.min <= self.max',
+        messageExpression="'min is ' + string(self.min)",
+        reason='FieldValueForbidden',
+        fieldPath='.min',
+    )
     assert judged(props, {'spec': {'min': 3, 'max': 2}}) == [('spec.min', 'Forbidden: min is 3')]
 
 
@@ -55,10 +59,12 @@ def test_optional_old_self_gives_a_rule_the_old_value_as_an_optional() -> None:
 
 def test_optional_old_self_is_refused_on_a_rule_that_does_not_use_old_self() -> None:
     props = ruled('self.min > 1', optionalOldSelf=True)
-    assert [(b.field, b.message) for b in check_schema(props, 'schema')] == [(
-        'schema.properties[spec].x-kubernetes-validations[0].optionalOldSelf',
-        'Invalid value: true: may not be set if oldSelf is not used in rule',
-    )]  # fmt: skip
+    assert [(b.field, b.message) for b in check_schema(props, 'schema')] == [
+        (
+            'schema.properties[spec].x-kubernetes-validations[0].optionalOldSelf',
+            'Invalid value: true: may not be set if oldSelf is not used in rule',
+        )
+    ]
 
 
 def test_a_missing_key_refuses_instead_of_crashing() -> None:
@@ -92,10 +98,15 @@ def test_rules_can_call_the_functions_that_kubernetes_adds(rule: str, holds: boo
 
 
 def test_the_types_of_values_in_rules_follow_the_schema() -> None:
-    props = {**fields(ratio={'type': 'number'}, at={'type': 'string', 'format': 'date-time'},
-                      **{'a-b': INT, 'namespace': STR}),
-             RULES: [{'rule': "self.ratio < 1.5 && self.at < timestamp('2027-01-01T00:00:00Z')"},
-                     {'rule': "self.a__dash__b == 1 && self.__namespace__ == 'n'"}]}  # fmt: skip
+    props = {
+        **fields(
+            ratio={'type': 'number'}, at={'type': 'string', 'format': 'date-time'}, **{'a-b': INT, 'namespace': STR}
+        ),
+        RULES: [
+            {'rule': "self.ratio < 1.5 && self.at < timestamp('2027-01-01T00:00:00Z')"},
+            {'rule': "self.a__dash__b == 1 && self.__namespace__ == 'n'"},
+        ],
+    }
     new = {'ratio': 1, 'at': '2026-01-01T00:00:00Z', 'a-b': 1, 'namespace': 'n'}
     assert judged(props, new) == []
 
@@ -203,9 +214,10 @@ VALUES = st.recursive(
     max_leaves=8,
 )
 SCHEMA = fields(
-    a={'type': 'string', 'nullable': True}, b={'type': 'array', 'items': fields(a=INT, c={'type': 'boolean'})},
+    a={'type': 'string', 'nullable': True},
+    b={'type': 'array', 'items': fields(a=INT, c={'type': 'boolean'})},
     c={'type': 'object', 'additionalProperties': {'type': 'integer', 'maximum': 5}},
-)  # fmt: skip
+)
 
 
 @given(VALUES)
@@ -220,13 +232,18 @@ def test_pruning_and_defaulting_are_idempotent_and_both_validators_agree(value: 
 
 
 def test_printer_columns_show_the_first_result_or_nothing(env: Env) -> None:
-    [ready, count, missing] = columns_of([
-        {'name': 'R', 'type': 'string', 'jsonPath': '.status.conditions[?(@.type=="Ready")].status'},
-        {'name': 'C', 'type': 'integer', 'jsonPath': '.spec.list[1]'},
-        {'name': 'M', 'type': 'string', 'jsonPath': r'.metadata.labels.example\.com/x'},
-    ])  # fmt: skip
-    obj = {'status': {'conditions': [{'type': 'A', 'status': 'x'}, {'type': 'Ready', 'status': 'True'}]},
-           'spec': {'list': [1, 2]}, 'metadata': {}}  # fmt: skip
+    [ready, count, missing] = columns_of(
+        [
+            {'name': 'R', 'type': 'string', 'jsonPath': '.status.conditions[?(@.type=="Ready")].status'},
+            {'name': 'C', 'type': 'integer', 'jsonPath': '.spec.list[1]'},
+            {'name': 'M', 'type': 'string', 'jsonPath': r'.metadata.labels.example\.com/x'},
+        ]
+    )
+    obj = {
+        'status': {'conditions': [{'type': 'A', 'status': 'x'}, {'type': 'Ready', 'status': 'True'}]},
+        'spec': {'list': [1, 2]},
+        'metadata': {},
+    }
     now = env.clock.wall()
     assert [c.value(obj, now) for c in (ready, count, missing)] == ['True', 2, None]  # type: ignore[operator]
     assert missing.value({'metadata': {'labels': {'example.com/x': 'y'}}}, now) == 'y'  # type: ignore[operator]

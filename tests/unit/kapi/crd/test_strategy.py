@@ -73,12 +73,15 @@ def test_a_rule_that_an_unchanged_value_breaks_is_a_warning() -> None:
     assert list(version.kind.strategy.warnings(new, old)) == ['spec.n: Invalid value: "integer": failed rule: self > 0']
 
 
-@pytest.mark.parametrize(('schema', 'sent', 'kept'), [
-    ({'type': 'array', 'items': {**INT, 'default': 5}}, [None, 1.0], '[5, 1]'),
-    (fields(a={'x-kubernetes-preserve-unknown-fields': True}), {'a': None}, '{}'),
-    ({'type': 'object', 'additionalProperties': True}, {'a': 1, 'b': {'c': 1}}, "{'a': 1, 'b': {}}"),
-    ({'type': 'array', 'items': fields(), 'x-kubernetes-preserve-unknown-fields': True}, [{'a': 1}], "[{'a': 1}]"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('schema', 'sent', 'kept'),
+    [
+        ({'type': 'array', 'items': {**INT, 'default': 5}}, [None, 1.0], '[5, 1]'),
+        (fields(a={'x-kubernetes-preserve-unknown-fields': True}), {'a': None}, '{}'),
+        ({'type': 'object', 'additionalProperties': True}, {'a': 1, 'b': {'c': 1}}, "{'a': 1, 'b': {}}"),
+        ({'type': 'array', 'items': fields(), 'x-kubernetes-preserve-unknown-fields': True}, [{'a': 1}], "[{'a': 1}]"),
+    ],
+)
 def test_nulls_and_unknown_fields_are_pruned_as_upstream(schema: Obj, sent: Any, kept: str) -> None:
     assert repr(served(schema).schema.conform(thing(sent), 'Ignore')[0]['spec']) == kept
 

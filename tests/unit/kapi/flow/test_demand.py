@@ -56,8 +56,10 @@ def test_an_idle_level_lends_seats_to_a_busy_one_up_to_its_limit() -> None:
 
 claims = st.builds(
     lambda lower, target, room: Claim(lower, lower + target + room, lower + target),
-    st.floats(0, 100), st.floats(0, 100), st.floats(0, 100),
-)  # fmt: skip
+    st.floats(0, 100),
+    st.floats(0, 100),
+    st.floats(0, 100),
+)
 
 
 @given(st.lists(claims, min_size=1, max_size=8), st.floats(0, 1))

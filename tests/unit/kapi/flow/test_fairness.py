@@ -45,9 +45,15 @@ def turns() -> Iterator[LoopBudget]:
 
 def level(turns: LoopBudget, seats: int, queues: int = 64, length: int = 50, name: str = 'l') -> Level:
     return Level(
-        name, turns, Demand(lambda: 0.0), nominal=seats, limit=seats, queue_count=queues, hand=6,
+        name,
+        turns,
+        Demand(lambda: 0.0),
+        nominal=seats,
+        limit=seats,
+        queue_count=queues,
+        hand=6,
         length_max=length,
-    )  # fmt: skip
+    )
 
 
 async def enter(lv: Level, flow: str, width: int = 1) -> None:

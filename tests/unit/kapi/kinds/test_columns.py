@@ -123,9 +123,17 @@ def test_a_finished_pods_row_says_that_it_is_completed():
 
 def test_columns_have_upstreams_types():
     """It checks the columns whose type one would not guess from their cells."""
-    kinds = {name: {c.name: (c.type, c.format) for c in columns_of(kind_of(name))} for name in (
-        HPA, LEVEL, 'apps/v1/controllerrevisions', 'storage.k8s.io/v1/storageclasses',
-        'storage.k8s.io/v1/volumeattachments', 'storage.k8s.io/v1/csistoragecapacities')}  # fmt: skip
+    kinds = {
+        name: {c.name: (c.type, c.format) for c in columns_of(kind_of(name))}
+        for name in (
+            HPA,
+            LEVEL,
+            'apps/v1/controllerrevisions',
+            'storage.k8s.io/v1/storageclasses',
+            'storage.k8s.io/v1/volumeattachments',
+            'storage.k8s.io/v1/csistoragecapacities',
+        )
+    }
     assert kinds[HPA]['MaxPods'] == kinds[HPA]['Replicas'] == kinds[LEVEL]['Queues'] == ('string', '')
     assert kinds['apps/v1/controllerrevisions']['Revision'] == ('string', '')
     assert kinds['storage.k8s.io/v1/storageclasses']['AllowVolumeExpansion'] == ('string', '')

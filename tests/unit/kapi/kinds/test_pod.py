@@ -310,9 +310,11 @@ def sized(cpu='100m', memory='64Mi', name='c', **more):
     """A container with requests, twice as high limits, and what else is given."""
     limits = {'cpu': '1', 'memory': '128Mi', **more.pop('limits', {})}
     return {
-        'name': name, 'image': 'i',
-        'resources': {'requests': {'cpu': cpu, 'memory': memory}, 'limits': limits}, **more,
-    }  # fmt: skip
+        'name': name,
+        'image': 'i',
+        'resources': {'requests': {'cpu': cpu, 'memory': memory}, 'limits': limits},
+        **more,
+    }
 
 
 RESTARTS = {'resizePolicy': [{'resourceName': 'memory', 'restartPolicy': 'RestartContainer'}]}
@@ -447,5 +449,6 @@ def test_an_env_variable_that_hides_another_gets_a_warning_with_its_path():
     spec = {'initContainers': [{'env': twice}], 'containers': [{}, {'env': twice}]}
     hides = 'hides previous definition of "A", which may be dropped when using apply'
     assert list(STRATEGY.warnings({'metadata': {'name': 'p'}, 'spec': spec}, None)) == [
-        f'spec.initContainers[0].env[2]: {hides}', f'spec.containers[1].env[2]: {hides}',
-    ]  # fmt: skip
+        f'spec.initContainers[0].env[2]: {hides}',
+        f'spec.containers[1].env[2]: {hides}',
+    ]

@@ -240,7 +240,7 @@ def test_a_cron_job_names_a_time_zone_that_exists():
     unknown = zoned('Mars/Base')
     assert broken('cronjobs', unknown) == [
         ('spec.timeZone', 'Invalid value: "Mars/Base": unknown time zone Mars/Base'),
-    ]  # fmt: skip
+    ]
     assert broken('cronjobs', unknown, unknown) == [], 'one that was taken once stays'
     assert 'explicit time zone' in broken('cronjobs', zoned('local'))[0][1]
     assert 'non-empty' in broken('cronjobs', zoned(''))[0][1]

@@ -6,8 +6,11 @@ from itertools import accumulate, pairwise
 from kapi.server.tunnel import Frames
 
 FRAMES = (
-    b'\x82\x01a', b'\x88\x00', b'\x82\x7e\x01\x00' + b'\x82' * 256, b'\x82\x7f' + (70_000).to_bytes(8) + b'c' * 70_000,
-)  # fmt: skip
+    b'\x82\x01a',
+    b'\x88\x00',
+    b'\x82\x7e\x01\x00' + b'\x82' * 256,
+    b'\x82\x7f' + (70_000).to_bytes(8) + b'c' * 70_000,
+)
 
 
 def test_every_websocket_frame_ends_a_write_however_its_bytes_arrive():

@@ -43,8 +43,11 @@ STEPS = st.lists(st.tuples(CHANGES, st.lists(st.sampled_from(NODES), max_size=3)
 def pod(node: str, uses: set[str], finished: bool) -> dict:
     volumes = [{'name': name, 'persistentVolumeClaim': {'claimName': name}} for name in sorted(uses)]
     spec = {'nodeName': node, 'volumes': volumes}
-    return {'metadata': {'name': 'p', 'namespace': 'default'}, 'spec': spec,
-            'status': {'phase': 'Succeeded' if finished else 'Running'}}  # fmt: skip
+    return {
+        'metadata': {'name': 'p', 'namespace': 'default'},
+        'spec': spec,
+        'status': {'phase': 'Succeeded' if finished else 'Running'},
+    }
 
 
 class Cluster:
@@ -71,10 +74,11 @@ class Cluster:
 
     def used(self, node: str, volume: str) -> bool:
         return any(
-            p['spec']['nodeName'] == node and p['status']['phase'] == 'Running'
+            p['spec']['nodeName'] == node
+            and p['status']['phase'] == 'Running'
             and any(v['name'] == volume for v in p['spec']['volumes'])
             for p in self.pods
-        )  # fmt: skip
+        )
 
     def detached(self) -> None:
         self.attachments = {n: a for n, a in self.attachments.items() if 'deletionTimestamp' not in a['metadata']}

@@ -25,8 +25,11 @@ OLD = '2026-01-02T10:00:00Z'
 def pod(name: str, *, phase: str = 'Running', ready: str = 'True', since: str = OLD, start: str = OLD) -> dict:
     condition = {'type': 'Ready', 'status': ready, 'lastTransitionTime': since}
     container = {'name': 'c', 'resources': {'requests': {'cpu': '100m'}}}
-    return {'metadata': {'name': name}, 'spec': {'containers': [container]},
-            'status': {'phase': phase, 'startTime': start, 'conditions': [condition]}}  # fmt: skip
+    return {
+        'metadata': {'name': name},
+        'spec': {'containers': [container]},
+        'status': {'phase': phase, 'startTime': start, 'conditions': [condition]},
+    }
 
 
 def proposal(current: int, usage: list[int | None], target: int, pods: list[dict] | None = None) -> int:
@@ -98,8 +101,10 @@ def test_pods_without_metrics_never_reverse_the_direction_of_scaling(current, us
 
 
 def autoscaler(**spec) -> dict:
-    return {'metadata': {'name': 'h', 'namespace': 'default', 'generation': 1},
-            'spec': {'minReplicas': 1, 'maxReplicas': 20, **spec}}  # fmt: skip
+    return {
+        'metadata': {'name': 'h', 'namespace': 'default', 'generation': 1},
+        'spec': {'minReplicas': 1, 'maxReplicas': 20, **spec},
+    }
 
 
 def asks(count: int) -> list[Answer]:
@@ -173,8 +178,10 @@ async def test_an_unavailable_metric_is_reported_with_upstreams_message(env, kin
 
 def test_behavior_limits_rates_both_ways():
     slow = {'policies': [{'type': 'Pods', 'value': 1, 'periodSeconds': 60}], 'selectPolicy': 'Max'}
-    behavior = {'scaleUp': {**slow, 'stabilizationWindowSeconds': 0},
-                'scaleDown': {**slow, 'stabilizationWindowSeconds': 0}}  # fmt: skip
+    behavior = {
+        'scaleUp': {**slow, 'stabilizationWindowSeconds': 0},
+        'scaleDown': {**slow, 'stabilizationWindowSeconds': 0},
+    }
     assert drive(autoscaler(behavior=behavior), [9] * 9, 2) == [3, 3, 3, 3, 4, 4, 4, 4, 5]
     assert drive(autoscaler(behavior=behavior), [1] * 6, 5) == [4, 4, 4, 4, 3, 3]
     frozen = {'scaleDown': {'selectPolicy': 'Disabled', 'stabilizationWindowSeconds': 0}}

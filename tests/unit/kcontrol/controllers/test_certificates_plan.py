@@ -55,9 +55,14 @@ def signed(usages: set[str], key_id: bytes | None = b'any digest') -> x509.Certi
     """A certificate signed by an authority whose subject key identifier is `key_id`."""
     key, name = new_key(), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'authority')])
     own = (
-        x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key()).serial_number(1)
-        .not_valid_before(NOW - timedelta(days=9)).not_valid_after(NOW + timedelta(days=9))
-    )  # fmt: skip
+        x509.CertificateBuilder()
+        .subject_name(name)
+        .issuer_name(name)
+        .public_key(key.public_key())
+        .serial_number(1)
+        .not_valid_before(NOW - timedelta(days=9))
+        .not_valid_after(NOW + timedelta(days=9))
+    )
     if key_id is not None:
         own = own.add_extension(x509.SubjectKeyIdentifier(key_id), critical=False)
     authority = Authority(own.sign(key, hashes.SHA256()), key)

@@ -107,10 +107,13 @@ def test_suspension_bad_schedules_and_unknown_zones_start_no_job():
     assert plan(cron(suspend=True), [], now).create is None
     for made, reason, text in (
         (cron('61 * * * *'), 'UnparseableSchedule', 'unparseable schedule: "61 * * * *" : '),
-        (cron('* * *'), 'UnparseableSchedule',
-         'unparseable schedule: "* * *" : expected exactly 5 fields, found 3: [* * *]'),
+        (
+            cron('* * *'),
+            'UnparseableSchedule',
+            'unparseable schedule: "* * *" : expected exactly 5 fields, found 3: [* * *]',
+        ),
         (cron(timeZone='Mars/Base'), 'UnknownTimeZone', 'invalid timeZone: "Mars/Base": unknown time zone Mars/Base'),
-    ):  # fmt: skip
+    ):
         step = plan(made, [], now)
         assert (step.create, step.notes[0][1]) == (None, reason)
         assert step.notes[0][2].startswith(text)

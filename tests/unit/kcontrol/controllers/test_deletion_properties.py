@@ -27,9 +27,7 @@ COUNT = 6
 GHOST = 'ghost'
 """The uid of an owner that never existed."""
 # Object number → the numbers of its owners, and whether each is blocked by it; COUNT is the ghost.
-OWNERS = st.lists(
-    st.dictionaries(st.integers(0, COUNT), st.booleans(), max_size=3), min_size=COUNT, max_size=COUNT
-)  # fmt: skip
+OWNERS = st.lists(st.dictionaries(st.integers(0, COUNT), st.booleans(), max_size=3), min_size=COUNT, max_size=COUNT)
 
 
 def uid(number: int) -> str:
@@ -107,9 +105,10 @@ def doomed(owners: Sequence[Mapping[int, bool]], first: set[int]) -> set[str]:
 
 
 @given(
-    OWNERS, st.dictionaries(st.integers(0, COUNT - 1), st.sampled_from(['Foreground', 'Background'])),
+    OWNERS,
+    st.dictionaries(st.integers(0, COUNT - 1), st.sampled_from(['Foreground', 'Background'])),
     st.randoms(use_true_random=False),
-)  # fmt: skip
+)
 def test_exactly_the_objects_that_lose_all_owners_are_collected_in_any_order(owners, deleted, chance):
     world = World(owners, chance)
     for number, how in deleted.items():
@@ -259,9 +258,14 @@ def test_pods_are_deleted_first_and_every_other_kind_of_a_namespace_once(resourc
     assert len({*then}) == len(then)
 
 
-@given(st.lists(st.tuples(
-    st.lists(st.lists(st.sampled_from(['a', 'b']), unique=True), max_size=3), st.booleans(), st.booleans()
-), max_size=5))  # fmt: skip
+@given(
+    st.lists(
+        st.tuples(
+            st.lists(st.lists(st.sampled_from(['a', 'b']), unique=True), max_size=3), st.booleans(), st.booleans()
+        ),
+        max_size=5,
+    )
+)
 def test_a_namespace_condition_updates_its_time_only_when_its_status_changes(looks):
     foreign = {'type': 'Foreign', 'status': 'True', 'lastTransitionTime': 'x'}
     held = [foreign]
@@ -273,10 +277,12 @@ def test_a_namespace_condition_updates_its_time_only_when_its_status_changes(loo
         status = {c['type']: c['status'] for c in conditions}
         assert status.pop('Foreign') == 'True'
         assert status == {
-            'NamespaceDeletionDiscoveryFailure': str(lost), 'NamespaceDeletionGroupVersionParsingFailure': 'False',
-            'NamespaceDeletionContentFailure': str(failed), 'NamespaceContentRemaining': str(bool(finalizers)),
+            'NamespaceDeletionDiscoveryFailure': str(lost),
+            'NamespaceDeletionGroupVersionParsingFailure': 'False',
+            'NamespaceDeletionContentFailure': str(failed),
+            'NamespaceContentRemaining': str(bool(finalizers)),
             'NamespaceFinalizersRemaining': str(any(finalizers)),
-        }  # fmt: skip
+        }
         before = {c['type']: c for c in held}
         for one in conditions:
             old = before.get(one['type'])

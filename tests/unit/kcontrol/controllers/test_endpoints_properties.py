@@ -13,22 +13,30 @@ from kcontrol.controllers.endpointslice.plan import endpoint
 
 # Two pods of a node's own network share its address, hence so few of them.
 PODS = st.lists(
-    st.fixed_dictionaries({
-        'ip': st.sampled_from(['', '127.64.0.1', '127.64.0.2', '127.64.0.10']),
-        'ready': st.booleans(), 'going': st.booleans(), 'phase': st.sampled_from(['Running', 'Running', 'Succeeded']),
-        'ports': st.dictionaries(st.sampled_from(['web', 'admin']), st.integers(80, 82)),
-    }),
+    st.fixed_dictionaries(
+        {
+            'ip': st.sampled_from(['', '127.64.0.1', '127.64.0.2', '127.64.0.10']),
+            'ready': st.booleans(),
+            'going': st.booleans(),
+            'phase': st.sampled_from(['Running', 'Running', 'Succeeded']),
+            'ports': st.dictionaries(st.sampled_from(['web', 'admin']), st.integers(80, 82)),
+        }
+    ),
     max_size=8,
-)  # fmt: skip
+)
 
 # Pods of which most are shown, and some share all their ports.
 SHOWN = st.lists(
-    st.fixed_dictionaries({
-        'ip': st.sampled_from(['127.64.0.1', '127.64.0.2']), 'ready': st.booleans(),
-        'ports': st.sampled_from([{'web': 80}, {'web': 80, 'admin': 81}, {'web': 82}]),
-    }),
-    min_size=2, max_size=8,
-)  # fmt: skip
+    st.fixed_dictionaries(
+        {
+            'ip': st.sampled_from(['127.64.0.1', '127.64.0.2']),
+            'ready': st.booleans(),
+            'ports': st.sampled_from([{'web': 80}, {'web': 80, 'admin': 81}, {'web': 82}]),
+        }
+    ),
+    min_size=2,
+    max_size=8,
+)
 
 
 def pod(number: int, ip: str, ready: bool, *, going: bool = False, phase: str = 'Running', ports=None) -> dict:
@@ -51,11 +59,10 @@ def shown(obj: dict) -> list[tuple[str, str, str, int, bool]]:
     """(uid, address, port name, port, ready) of all that the subsets say; port 0 of a Service without ports."""
     return [
         (address['targetRef']['uid'], address['ip'], port['name'], port['port'], field == 'addresses')
-        for subset in obj['subsets'] for field in ('addresses', 'notReadyAddresses')
-        for address, port in itertools.product(
-            subset.get(field, ()), subset.get('ports', [{'name': '', 'port': 0}])
-        )
-    ]  # fmt: skip
+        for subset in obj['subsets']
+        for field in ('addresses', 'notReadyAddresses')
+        for address, port in itertools.product(subset.get(field, ()), subset.get('ports', [{'name': '', 'port': 0}]))
+    ]
 
 
 @given(PODS, st.lists(st.sampled_from(['web', 'admin', 8080]), max_size=3, unique=True), st.booleans())
@@ -106,10 +113,13 @@ def test_ports_that_the_same_pods_offer_share_a_subset():
     both, one = {'web': 80, 'admin': 81}, {'web': 80}
     pods = [pod(1, '127.64.0.1', True, ports=both), pod(2, '127.64.0.2', False, ports=one)]
     said = [
-        ([a['ip'] for a in s.get('addresses', ())], [a['ip'] for a in s.get('notReadyAddresses', ())],
-         [p['port'] for p in s['ports']])
+        (
+            [a['ip'] for a in s.get('addresses', ())],
+            [a['ip'] for a in s.get('notReadyAddresses', ())],
+            [p['port'] for p in s['ports']],
+        )
         for s in endpoints.plan(service('web', 'admin', 8080), pods)['subsets']
-    ]  # fmt: skip
+    ]
     assert said == [(['127.64.0.1'], ['127.64.0.2'], [80, 8080]), (['127.64.0.1'], [], [81])]
 
 

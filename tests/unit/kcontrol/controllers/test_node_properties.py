@@ -23,8 +23,9 @@ EVICTING = {(key, 'NoExecute') for key in SAID_BY['Ready'].values()}
 OURS = {key for keys in SAID_BY.values() for key in keys.values()} | {CORDONED}
 TAINTS = st.lists(
     st.tuples(st.sampled_from([*sorted(OURS), 'team']), st.sampled_from(['NoSchedule', 'NoExecute'])),
-    max_size=6, unique=True,
-)  # fmt: skip
+    max_size=6,
+    unique=True,
+)
 
 
 def node(conditions: dict, taints=(), *, zone: str = '', cordoned: bool = False) -> dict:
@@ -47,8 +48,10 @@ def judged(one: dict, eviction: nodes.Eviction) -> dict:
 
 @given(
     st.fixed_dictionaries({'Ready': STATUS}, optional=dict.fromkeys([*SAID_BY][1:], STATUS)),
-    TAINTS, st.booleans(), st.sampled_from(['now', 'later', 'never']),
-)  # fmt: skip
+    TAINTS,
+    st.booleans(),
+    st.sampled_from(['now', 'later', 'never']),
+)
 def test_taints_follow_the_conditions_and_a_second_pass_writes_nothing(conditions, taints, cordoned, eviction):
     before = node(conditions, taints, cordoned=cordoned)
     after = judged(before, eviction)
@@ -68,9 +71,7 @@ def look(cluster: dict[str, dict], limiter: nodes.Limiter, now: float) -> dict[s
     """The cluster after one pass of the monitor."""
     held = [*cluster.values()]
     down, rates = nodes.all_down(held), nodes.eviction_rates(held)
-    return {
-        name: judged(one, nodes.eviction_of(one, down, limiter, rates, now)) for name, one in cluster.items()
-    }  # fmt: skip
+    return {name: judged(one, nodes.eviction_of(one, down, limiter, rates, now)) for name, one in cluster.items()}
 
 
 def evicting(cluster: dict[str, dict]) -> set[str]:
@@ -121,15 +122,19 @@ def pod(number: int, phase: str, place: str, going: bool, age: int) -> dict:
     evicted = {'phase': 'Failed', 'reason': 'Evicted'}
     return {
         'metadata': meta | ({'deletionTimestamp': '2026-01-01T00:01:00Z'} if going else {}),
-        'spec': {'nodeName': place}, 'status': evicted if phase == 'Evicted' else {'phase': phase},
-    }  # fmt: skip
+        'spec': {'nodeName': place},
+        'status': evicted if phase == 'Evicted' else {'phase': phase},
+    }
 
 
 def swept(pods: list[dict], threshold: int) -> dict[str, str]:
     """The reason for which each pod is removed, by uid."""
     out = [(podgc.OUT_OF_SERVICE, 'NoExecute')]
-    known = {'out': node({'Ready': 'Unknown'}, out), 'answers': node({'Ready': 'True'}, out),
-             'lives': node({'Ready': 'False'})}  # fmt: skip
+    known = {
+        'out': node({'Ready': 'Unknown'}, out),
+        'answers': node({'Ready': 'True'}, out),
+        'lives': node({'Ready': 'False'}),
+    }
     names = [name for name, one in known.items() if podgc.is_out_of_service(one)]
     return {one.pod['metadata']['uid']: one.label for one in podgc.plan(pods, ['gone'], names, threshold)}
 

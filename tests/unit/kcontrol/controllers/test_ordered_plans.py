@@ -123,9 +123,7 @@ class Fleet:
 
 
 @settings(max_examples=60, deadline=None)
-@given(
-    st.integers(1, 8), st.integers(0, 3), st.integers(0, 3), st.integers(0, 2**32), st.booleans()
-)  # fmt: skip
+@given(st.integers(1, 8), st.integers(0, 3), st.integers(0, 3), st.integers(0, 2**32), st.booleans())
 def test_a_daemon_set_rollout_stays_within_max_unavailable_and_max_surge(count, surge, unavailable, seed, stumble):
     if surge and unavailable:
         unavailable = 0
@@ -198,8 +196,10 @@ class Row:
         for pod in decided.delete:
             self.pods[name_of(pod)] = {**pod, 'metadata': {**pod['metadata'], 'deletionTimestamp': STAMP}}
         for one in decided.create:
-            revision = {'metadata': {'name': self.current if one.current else self.update},
-                        'data': {'spec': {'template': TEMPLATE}}}  # fmt: skip
+            revision = {
+                'metadata': {'name': self.current if one.current else self.update},
+                'data': {'spec': {'template': TEMPLATE}},
+            }
             pod = identity.pod_for(self.owner, revision, one.ordinal)
             self.serial += 1
             pod['metadata']['uid'] = f'u{self.serial}'
@@ -375,17 +375,23 @@ def test_a_granted_eviction_counts_until_the_pod_shows_it_or_two_minutes_pass(go
 
 def test_quota_usage_sums_the_pods_and_objects_in_its_scope(golden):
     def pod(requests: dict, **spec) -> dict:
-        return {'kind': 'Pod', 'metadata': {'name': 'p'}, 'spec': {
-            'containers': [{'resources': {'requests': requests, 'limits': requests}}], **spec}}  # fmt: skip
+        return {
+            'kind': 'Pod',
+            'metadata': {'name': 'p'},
+            'spec': {'containers': [{'resources': {'requests': requests, 'limits': requests}}], **spec},
+        }
 
     side = [
         {'restartPolicy': 'Always', 'resources': {'requests': {'cpu': '1'}}},
         {'resources': {'requests': {'cpu': '3'}}},
     ]
     pods = [
-        pod({'cpu': '250m', 'memory': '1Gi'}), pod({'cpu': '1'}, initContainers=side),
-        {**pod({'cpu': '8'}), 'status': {'phase': 'Succeeded'}}, pod({}), pod({'nvidia.com/gpu': '2'}),
-    ]  # fmt: skip
+        pod({'cpu': '250m', 'memory': '1Gi'}),
+        pod({'cpu': '1'}, initContainers=side),
+        {**pod({'cpu': '8'}), 'status': {'phase': 'Succeeded'}},
+        pod({}),
+        pod({'nvidia.com/gpu': '2'}),
+    ]
     claims = [{'metadata': {}, 'spec': {'storageClassName': 'fast', 'resources': {'requests': {'storage': '5Gi'}}}}]
     services = [
         {'spec': {'type': 'NodePort', 'ports': [{}, {}]}},
@@ -393,13 +399,31 @@ def test_quota_usage_sums_the_pods_and_objects_in_its_scope(golden):
         {},
     ]
     counted = {'pods': pods, 'persistentvolumeclaims': claims, 'services': services, 'jobs.batch': [{}, {}]}
-    hard = dict.fromkeys((
-        'pods', 'count/pods', 'cpu', 'requests.cpu', 'limits.cpu', 'requests.nvidia.com/gpu', 'services', 'secrets',
-        'services.nodeports', 'services.loadbalancers', 'count/jobs.batch', 'persistentvolumeclaims',
-        'fast.storageclass.storage.k8s.io/persistentvolumeclaims',
-    ), '10') | dict.fromkeys((
-        'requests.memory', 'requests.storage', 'fast.storageclass.storage.k8s.io/requests.storage',
-    ), '10Gi')  # fmt: skip
+    hard = dict.fromkeys(
+        (
+            'pods',
+            'count/pods',
+            'cpu',
+            'requests.cpu',
+            'limits.cpu',
+            'requests.nvidia.com/gpu',
+            'services',
+            'secrets',
+            'services.nodeports',
+            'services.loadbalancers',
+            'count/jobs.batch',
+            'persistentvolumeclaims',
+            'fast.storageclass.storage.k8s.io/persistentvolumeclaims',
+        ),
+        '10',
+    ) | dict.fromkeys(
+        (
+            'requests.memory',
+            'requests.storage',
+            'fast.storageclass.storage.k8s.io/requests.storage',
+        ),
+        '10Gi',
+    )
     golden('resourcequota-used', quotas.used({'spec': {'hard': hard}}, counted))
     scoped = {'spec': {'hard': {'pods': '10'}, 'scopes': ['BestEffort']}}
     assert quotas.used(scoped, counted) == {'pods': '2'}

@@ -1,4 +1,3 @@
-# ruff: noqa: E501
 """Golden input → output of every plan (tests/golden/plans; KUBELING_GOLDEN=write regenerates), and their edge cases."""
 
 from __future__ import annotations
@@ -69,12 +68,16 @@ def names(objects) -> list[str]:
 
 def test_scale_down_victims_are_chosen_in_upstreams_order(pod, now, golden):
     pods = [
-        pod('healthy-old', ready_for=5000, age=9000), pod('healthy-young', ready_for=10, age=20),
-        pod('unscheduled', node='', phase='Pending', ready_for=None), pod('pending', phase='Pending', ready_for=None),
-        pod('unready', ready_for=None), pod('cheap', annotations={replicas.COST_ANNOTATION: '-5'}),
-        pod('restarted', ready_for=5000, age=9000, restarts=3, node='n4'), pod('crowded', node='n2'),
+        pod('healthy-old', ready_for=5000, age=9000),
+        pod('healthy-young', ready_for=10, age=20),
+        pod('unscheduled', node='', phase='Pending', ready_for=None),
+        pod('pending', phase='Pending', ready_for=None),
+        pod('unready', ready_for=None),
+        pod('cheap', annotations={replicas.COST_ANNOTATION: '-5'}),
+        pod('restarted', ready_for=5000, age=9000, restarts=3, node='n4'),
+        pod('crowded', node='n2'),
         pod('alone', node='n3'),
-    ]  # fmt: skip
+    ]
     siblings = [*pods, pod('sibling', node='n2'), pod('sibling-2', node='n2'), pod('sibling-3', node='n2')]
     golden('replicaset-victims', names(replicas.rank_victims(pods, siblings, now)))
 
@@ -86,9 +89,13 @@ def test_the_order_of_scale_down_victims_does_not_depend_on_the_order_of_the_inp
     def made(i: int) -> dict:
         stamp = f'2026-01-01T00:00:{10 * (i // 2):02}Z'
         return {
-            'metadata': {'name': str(i), 'uid': str(i), 'creationTimestamp': stamp}, 'spec': {'nodeName': f'n{i % 2}'},
-            'status': {'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True', 'lastTransitionTime': stamp}]},
-        }  # fmt: skip
+            'metadata': {'name': str(i), 'uid': str(i), 'creationTimestamp': stamp},
+            'spec': {'nodeName': f'n{i % 2}'},
+            'status': {
+                'phase': 'Running',
+                'conditions': [{'type': 'Ready', 'status': 'True', 'lastTransitionTime': stamp}],
+            },
+        }
 
     at = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
     everything = [made(i) for i in range(6)]
@@ -142,8 +149,12 @@ def test_claiming_adopts_matching_orphans_and_releases_pods_that_no_longer_match
 
 
 def deployment(**spec) -> dict:
-    base = {**rs(4)['spec'], 'strategy': {'type': 'RollingUpdate'}, 'progressDeadlineSeconds': 600,
-            'revisionHistoryLimit': 1}  # fmt: skip
+    base = {
+        **rs(4)['spec'],
+        'strategy': {'type': 'RollingUpdate'},
+        'progressDeadlineSeconds': 600,
+        'revisionHistoryLimit': 1,
+    }
     meta = {
         'name': 'web',
         'namespace': 'default',
@@ -157,13 +168,26 @@ def deployment(**spec) -> dict:
 def old_set(name: str, size: int, available: int, revision: int, **template) -> dict:
     return {
         'metadata': {
-            'name': name, 'uid': name, 'creationTimestamp': f'2026-01-01T00:00:0{revision}Z', 'generation': 1,
-            'annotations': {'deployment.kubernetes.io/revision': str(revision),
-                            'deployment.kubernetes.io/desired-replicas': '4'},
+            'name': name,
+            'uid': name,
+            'creationTimestamp': f'2026-01-01T00:00:0{revision}Z',
+            'generation': 1,
+            'annotations': {
+                'deployment.kubernetes.io/revision': str(revision),
+                'deployment.kubernetes.io/desired-replicas': '4',
+            },
         },
-        'spec': {'replicas': size, 'template': {'metadata': {'labels': {'app': 'web', 'pod-template-hash': name}}, 'spec': template}},
-        'status': {'replicas': size, 'availableReplicas': available, 'readyReplicas': available, 'observedGeneration': 1},
-    }  # fmt: skip
+        'spec': {
+            'replicas': size,
+            'template': {'metadata': {'labels': {'app': 'web', 'pod-template-hash': name}}, 'spec': template},
+        },
+        'status': {
+            'replicas': size,
+            'availableReplicas': available,
+            'readyReplicas': available,
+            'observedGeneration': 1,
+        },
+    }
 
 
 SCENES = {
@@ -203,11 +227,24 @@ def test_one_pass_over_a_deployment_matches_the_golden_plan(scene, golden):
 
 
 def test_a_stalled_rollout_is_overdue_at_its_deadline(now, ago, golden):
-    held = {'type': 'Progressing', 'status': 'True', 'reason': 'ReplicaSetUpdated', 'lastUpdateTime': ago(600),
-            'lastTransitionTime': ago(900)}  # fmt: skip
+    held = {
+        'type': 'Progressing',
+        'status': 'True',
+        'reason': 'ReplicaSetUpdated',
+        'lastUpdateTime': ago(600),
+        'lastTransitionTime': ago(900),
+    }
     new = old_set('b', 4, 1, 2, containers=[])
-    d = {**deployment(), 'status': {'replicas': 4, 'updatedReplicas': 4, 'readyReplicas': 1, 'availableReplicas': 1,
-                                    'conditions': [held]}}  # fmt: skip
+    d = {
+        **deployment(),
+        'status': {
+            'replicas': 4,
+            'updatedReplicas': 4,
+            'readyReplicas': 1,
+            'availableReplicas': 1,
+            'conditions': [held],
+        },
+    }
     golden('deployment-status-overdue', plan_status(d, new, [new], now))
     held['lastUpdateTime'] = ago(599)
     assert plan_status(d, new, [new], now)['conditions'][0]['reason'] == 'ReplicaSetUpdated'
@@ -254,14 +291,22 @@ def test_namespace_conditions_say_what_is_left(now, golden):
 
 SERVICE = {
     'metadata': {'name': 'web', 'namespace': 'default', 'uid': 's', 'labels': {'team': 'x'}},
-    'spec': {'selector': {'app': 'web'}, 'clusterIP': 'None',
-             'ports': [{'name': 'h', 'port': 1, 'targetPort': 'http'}, {'name': 'm', 'port': 9, 'protocol': 'UDP'}]},
-}  # fmt: skip
+    'spec': {
+        'selector': {'app': 'web'},
+        'clusterIP': 'None',
+        'ports': [{'name': 'h', 'port': 1, 'targetPort': 'http'}, {'name': 'm', 'port': 9, 'protocol': 'UDP'}],
+    },
+}
 
 
 def test_endpoints_and_slices_of_a_service_match_the_golden_files(pod, golden):
-    pods = [pod('b', ip='127.64.0.2'), pod('a', ip='127.64.0.3', ready_for=None), pod('c', ip='127.64.0.4', deleting=True),
-            pod('d', ip='127.64.0.5', phase='Succeeded'), pod('e', ip='')]  # fmt: skip
+    pods = [
+        pod('b', ip='127.64.0.2'),
+        pod('a', ip='127.64.0.3', ready_for=None),
+        pod('c', ip='127.64.0.4', deleting=True),
+        pod('d', ip='127.64.0.5', phase='Succeeded'),
+        pod('e', ip=''),
+    ]
     golden('endpoints', endpoints.plan(SERVICE, pods))
     golden('endpointslices', dataclasses.asdict(slices.plan(SERVICE, pods, [], {'n1': 'zone-1'})))
 
@@ -286,8 +331,10 @@ def test_an_endpoint_slice_says_whether_each_pod_is_serving(pod, ready, ending, 
 
 def test_slices_are_changed_no_more_than_necessary(pod):
     pods = [pod(f'p{i:03}', ip=f'127.64.1.{i}') for i in range(150)]
-    made = [dict(s, metadata={**s['metadata'], 'name': f's{i}', 'uid': f's{i}'})
-            for i, s in enumerate(slices.plan(SERVICE, pods, [], {}).create)]  # fmt: skip
+    made = [
+        dict(s, metadata={**s['metadata'], 'name': f's{i}', 'uid': f's{i}'})
+        for i, s in enumerate(slices.plan(SERVICE, pods, [], {}).create)
+    ]
     assert [len(s['endpoints']) for s in made] == [100, 50]
     assert slices.plan(SERVICE, pods, made, {}) == slices.Plan((), (), ())
     more = slices.plan(SERVICE, [*pods, pod('new', ip='127.64.2.1')], made, {})
@@ -314,14 +361,17 @@ def node(name: str, ready: str | None = 'True', zone: str = '', taints=(), **spe
 
 def test_conditions_become_taints_and_foreign_taints_stay(now, golden):
     foreign = {'key': 'team', 'value': 'x', 'effect': 'NoExecute'}
-    golden('node-taints', {
-        'ready': nodes.wanted_taints(node('a', taints=[foreign]), 'now', now),
-        'not-ready': nodes.wanted_taints(node('a', 'False', taints=[foreign]), 'now', now),
-        'not-ready-limited': nodes.wanted_taints(node('a', 'False'), 'later', now),
-        'unknown': nodes.wanted_taints(node('a', 'Unknown', unschedulable=True), 'now', now),
-        'never-posted': nodes.unknown_conditions(node('a', None), now),
-        'silent': nodes.unknown_conditions(node('a'), now),
-    })  # fmt: skip
+    golden(
+        'node-taints',
+        {
+            'ready': nodes.wanted_taints(node('a', taints=[foreign]), 'now', now),
+            'not-ready': nodes.wanted_taints(node('a', 'False', taints=[foreign]), 'now', now),
+            'not-ready-limited': nodes.wanted_taints(node('a', 'False'), 'later', now),
+            'unknown': nodes.wanted_taints(node('a', 'Unknown', unschedulable=True), 'now', now),
+            'never-posted': nodes.unknown_conditions(node('a', None), now),
+            'silent': nodes.unknown_conditions(node('a'), now),
+        },
+    )
     tainted = node('a', 'False')
     tainted['spec']['taints'] = nodes.wanted_taints(tainted, 'now', now)
     assert nodes.wanted_taints(tainted, 'now', now) is None
@@ -397,8 +447,14 @@ def test_each_node_gets_the_lowest_free_network():
 
 
 def test_pod_gc_removes_stranded_and_surplus_finished_pods(pod, golden):
-    pods = [pod('fine'), pod('gone', node='lost'), pod('done', phase='Succeeded', age=500), pod('done-2', phase='Failed', age=100),
-            pod('never', node='', deleting=True), pod('out', node='dead', deleting=True)]  # fmt: skip
+    pods = [
+        pod('fine'),
+        pod('gone', node='lost'),
+        pod('done', phase='Succeeded', age=500),
+        pod('done-2', phase='Failed', age=100),
+        pod('never', node='', deleting=True),
+        pod('out', node='dead', deleting=True),
+    ]
     doomed = podgc.plan(pods, ['lost'], ['dead'], 1)
     golden('podgc', [[d.pod['metadata']['name'], d.why, d.fail_first, d.disrupted] for d in doomed])
 

@@ -23,14 +23,17 @@ class World:
         self.deployment = {
             'metadata': {'name': 'web', 'namespace': 'default', 'uid': 'd', 'generation': 1},
             'spec': {
-                'replicas': replicas, 'selector': {'matchLabels': {'app': 'web'}}, 'revisionHistoryLimit': 2,
+                'replicas': replicas,
+                'selector': {'matchLabels': {'app': 'web'}},
+                'revisionHistoryLimit': 2,
                 'progressDeadlineSeconds': 600,
                 'strategy': {
-                    'type': 'RollingUpdate', 'rollingUpdate': {'maxSurge': surge, 'maxUnavailable': unavailable}
+                    'type': 'RollingUpdate',
+                    'rollingUpdate': {'maxSurge': surge, 'maxUnavailable': unavailable},
                 },
                 'template': {'metadata': {'labels': {'app': 'web'}}, 'spec': {'image': 0}},
             },
-        }  # fmt: skip
+        }
 
     def step(self) -> bool:
         """One pass of the controller; True when it wrote something."""
@@ -74,8 +77,12 @@ class World:
                 available = min(available, have)
             if available < have and chance.random() < 0.7:
                 available += chance.randint(1, have - available)
-            fresh = {'replicas': have, 'availableReplicas': available, 'readyReplicas': available,
-                     'observedGeneration': 1}  # fmt: skip
+            fresh = {
+                'replicas': have,
+                'availableReplicas': available,
+                'readyReplicas': available,
+                'observedGeneration': 1,
+            }
             self.sets[name] = {**rs, 'status': fresh}
 
     @property
@@ -102,9 +109,12 @@ def settle(world: World, chance) -> None:
 
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
-    replicas=st.integers(0, 25), surge=BOUND, unavailable=BOUND, chance=st.randoms(use_true_random=False),
+    replicas=st.integers(0, 25),
+    surge=BOUND,
+    unavailable=BOUND,
+    chance=st.randoms(use_true_random=False),
     rollouts=st.integers(1, 4),
-)  # fmt: skip
+)
 def test_a_rolling_update_never_leaves_its_bounds_and_arrives(  # noqa: PLR0917
     replicas, surge, unavailable, chance, rollouts, now
 ):
@@ -129,8 +139,11 @@ def test_a_rolling_update_never_leaves_its_bounds_and_arrives(  # noqa: PLR0917
 
 @settings(max_examples=100, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
-    replicas=st.integers(1, 30), resized=st.integers(0, 60), surge=BOUND, chance=st.randoms(use_true_random=False),
-)  # fmt: skip
+    replicas=st.integers(1, 30),
+    resized=st.integers(0, 60),
+    surge=BOUND,
+    chance=st.randoms(use_true_random=False),
+)
 def test_resizing_in_the_middle_of_a_rollout_is_spread_and_arrives(replicas, resized, surge, chance, now):
     world = World(replicas, surge, '25%', now)
     settle(world, chance)

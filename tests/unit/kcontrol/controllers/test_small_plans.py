@@ -86,19 +86,22 @@ def test_certificate_requests_expire_according_to_their_outcome(golden, ago):
         csr = {'metadata': {'creationTimestamp': ago(600)}, 'status': status}
         return certificates.expired_in_s(csr, certificate, NOW)
 
-    golden('certificates-cleaner', {
-        'undecided': left(),
-        'approved, waits for its signer': left({'type': 'Approved', 'lastUpdateTime': ago(7200)}),
-        'issued': left({'type': 'Approved', 'lastUpdateTime': ago(60)}, issued='x'),
-        'issued, and over soon': left(
-            {'type': 'Approved', 'lastUpdateTime': ago(60)}, issued='x', ends=NOW + timedelta(seconds=5)
-        ),
-        'denied': left({'type': 'Denied', 'lastUpdateTime': ago(3600)}),
-        'failed': left({'type': 'Failed', 'lastTransitionTime': ago(30)}),
-        'approved, then failed': left(
-            {'type': 'Approved', 'lastUpdateTime': ago(60)}, {'type': 'Failed', 'lastUpdateTime': ago(10)}
-        ),
-    })  # fmt: skip
+    golden(
+        'certificates-cleaner',
+        {
+            'undecided': left(),
+            'approved, waits for its signer': left({'type': 'Approved', 'lastUpdateTime': ago(7200)}),
+            'issued': left({'type': 'Approved', 'lastUpdateTime': ago(60)}, issued='x'),
+            'issued, and over soon': left(
+                {'type': 'Approved', 'lastUpdateTime': ago(60)}, issued='x', ends=NOW + timedelta(seconds=5)
+            ),
+            'denied': left({'type': 'Denied', 'lastUpdateTime': ago(3600)}),
+            'failed': left({'type': 'Failed', 'lastTransitionTime': ago(30)}),
+            'approved, then failed': left(
+                {'type': 'Approved', 'lastUpdateTime': ago(60)}, {'type': 'Failed', 'lastUpdateTime': ago(10)}
+            ),
+        },
+    )
 
 
 @given(st.none() | st.integers(-1000, 10**9), st.floats(600, 10**8))
@@ -111,14 +114,17 @@ def test_a_certificates_lifetime_is_between_ten_minutes_and_the_signers_limit(as
 
 
 def test_node_network_allocation_matches_the_golden_file(golden):
-    golden('nodeipam', {
-        'first': allocate('127.64.0.0/16', []),
-        'gap': allocate('127.64.0.0/16', ['127.64.0.0/24', '127.64.2.0/24']),
-        'around a larger one': allocate('127.64.0.0/16', ['127.64.0.0/22']),
-        'around a smaller one': allocate('127.64.0.0/16', ['127.64.0.128/25']),
-        'IPv6 is elsewhere': allocate('127.64.0.0/16', ['fd00::/64']),
-        'full': allocate('127.64.0.0/23', ['127.64.0.0/24', '127.64.1.0/24']),
-    })  # fmt: skip
+    golden(
+        'nodeipam',
+        {
+            'first': allocate('127.64.0.0/16', []),
+            'gap': allocate('127.64.0.0/16', ['127.64.0.0/24', '127.64.2.0/24']),
+            'around a larger one': allocate('127.64.0.0/16', ['127.64.0.0/22']),
+            'around a smaller one': allocate('127.64.0.0/16', ['127.64.0.128/25']),
+            'IPv6 is elsewhere': allocate('127.64.0.0/16', ['fd00::/64']),
+            'full': allocate('127.64.0.0/23', ['127.64.0.0/24', '127.64.1.0/24']),
+        },
+    )
 
 
 @given(st.lists(st.integers(20, 26), max_size=40), st.lists(st.booleans(), max_size=40))
@@ -148,14 +154,18 @@ def test_the_node_ttl_for_secrets_grows_with_the_number_of_nodes_and_does_not_fl
 
 
 TAINTS = [
-    {'key': k, 'value': v, 'effect': e}
-    for k in ('a', 'b') for v in ('', 'x') for e in ('NoExecute', 'NoSchedule')
-]  # fmt: skip
-TOLERATIONS = st.fixed_dictionaries({}, optional={
-    'key': st.sampled_from(['a', 'b']), 'operator': st.sampled_from(['Exists', 'Equal']),
-    'value': st.sampled_from(['', 'x']), 'effect': st.sampled_from(['NoExecute', 'NoSchedule']),
-    'tolerationSeconds': st.integers(0, 600),
-})  # fmt: skip
+    {'key': k, 'value': v, 'effect': e} for k in ('a', 'b') for v in ('', 'x') for e in ('NoExecute', 'NoSchedule')
+]
+TOLERATIONS = st.fixed_dictionaries(
+    {},
+    optional={
+        'key': st.sampled_from(['a', 'b']),
+        'operator': st.sampled_from(['Exists', 'Equal']),
+        'value': st.sampled_from(['', 'x']),
+        'effect': st.sampled_from(['NoExecute', 'NoSchedule']),
+        'tolerationSeconds': st.integers(0, 600),
+    },
+)
 
 
 def test_toleration_times_match_the_golden_file(golden):
@@ -165,16 +175,21 @@ def test_toleration_times_match_the_golden_file(golden):
         return evict_in_s(tolerant, [{**t, 'timeAdded': added} for t in taints], NOW)
 
     every, a = {'operator': 'Exists'}, {'key': 'a', 'operator': 'Exists'}
-    golden('tainteviction', {
-        'nothing tolerated': left(),
-        'tolerated for ever': left(every),
-        'tolerated for a while': left({**a, 'tolerationSeconds': 300}),
-        'the while is over': left({**a, 'tolerationSeconds': 5}),
-        'the shortest of several counts': left({**a, 'tolerationSeconds': 300}, {**every, 'tolerationSeconds': 100}),
-        'one of two taints': left({**a, 'tolerationSeconds': 300}, taints=(TAINTS[0], TAINTS[4])),
-        'no taint that evicts': left(taints=(TAINTS[1],)),
-        'another value': left({'key': 'a', 'operator': 'Equal', 'value': 'y'}, taints=(TAINTS[2],)),
-    })  # fmt: skip
+    golden(
+        'tainteviction',
+        {
+            'nothing tolerated': left(),
+            'tolerated for ever': left(every),
+            'tolerated for a while': left({**a, 'tolerationSeconds': 300}),
+            'the while is over': left({**a, 'tolerationSeconds': 5}),
+            'the shortest of several counts': left(
+                {**a, 'tolerationSeconds': 300}, {**every, 'tolerationSeconds': 100}
+            ),
+            'one of two taints': left({**a, 'tolerationSeconds': 300}, taints=(TAINTS[0], TAINTS[4])),
+            'no taint that evicts': left(taints=(TAINTS[1],)),
+            'another value': left({'key': 'a', 'operator': 'Equal', 'value': 'y'}, taints=(TAINTS[2],)),
+        },
+    )
 
 
 @given(st.lists(TOLERATIONS, max_size=4), st.lists(st.sampled_from(TAINTS), max_size=4), TOLERATIONS)
@@ -205,15 +220,21 @@ def test_claims_of_ephemeral_volumes_belong_to_their_pod(golden):
     template = {'metadata': {'labels': {'a': 'b'}, 'annotations': {'n': 'm'}}, 'spec': {'storageClassName': 's'}}
     made = pod('p')
     made['spec']['volumes'] = [
-        {'name': 'own', 'ephemeral': {'volumeClaimTemplate': template}}, {'name': 'other', 'emptyDir': {}},
-    ]  # fmt: skip
+        {'name': 'own', 'ephemeral': {'volumeClaimTemplate': template}},
+        {'name': 'other', 'emptyDir': {}},
+    ]
     golden('ephemeralvolume', claims_for(made))
 
 
-@pytest.mark.parametrize(('change', 'used'), [
-    ({}, True), ({'status': {'phase': 'Succeeded'}}, True), ({'spec': {'volumes': []}}, False),
-    ({'spec': {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}]}}, False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('change', 'used'),
+    [
+        ({}, True),
+        ({'status': {'phase': 'Succeeded'}}, True),
+        ({'spec': {'volumes': []}}, False),
+        ({'spec': {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}]}}, False),
+    ],
+)
 def test_a_claim_is_in_use_while_a_pod_that_has_a_node_names_it(change, used):
     user = pod('p')
     user['spec']['volumes'] = [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}]
@@ -223,8 +244,9 @@ def test_a_claim_is_in_use_while_a_pod_that_has_a_node_names_it(change, used):
 @given(
     st.lists(st.booleans(), max_size=12),
     st.one_of(st.integers(0, 12), st.integers(0, 100).map('{}%'.format)),
-    st.booleans(), st.integers(0, 15),
-)  # fmt: skip
+    st.booleans(),
+    st.integers(0, 15),
+)
 def test_a_budget_never_allows_an_eviction_that_would_leave_too_few_pods(ready, bound, at_least, replicas_):
     budget = {'metadata': {'name': 'b'}, 'spec': {'minAvailable' if at_least else 'maxUnavailable': bound}}
     pods = [pod(f'p{n}', ready=r) for n, r in enumerate(ready)]
@@ -239,9 +261,12 @@ def test_a_budget_never_allows_an_eviction_that_would_leave_too_few_pods(ready, 
 
 def test_a_budget_that_needs_a_total_reports_pods_without_a_controller():
     owned = pod('a', ownerReferences=[{'kind': 'ReplicaSet', 'name': 'r', 'uid': 'r', 'controller': True}])
-    selector = {'matchLabels': {'app': 'web', 'a': 'b'}, 'matchExpressions': [
-        {'key': 'tier', 'operator': 'In', 'values': ['x', 'y']},
-    ]}  # fmt: skip
+    selector = {
+        'matchLabels': {'app': 'web', 'a': 'b'},
+        'matchExpressions': [
+            {'key': 'tier', 'operator': 'In', 'values': ['x', 'y']},
+        ],
+    }
     most = {'metadata': {'name': 'b'}, 'spec': {'maxUnavailable': 1, 'selector': selector}}
     assert budgets.unmanaged(most, [owned]) == ''
     assert budgets.unmanaged(most, [owned, pod('b')]).startswith(
@@ -252,12 +277,15 @@ def test_a_budget_that_needs_a_total_reports_pods_without_a_controller():
     assert budgets.unmanaged({**most, 'spec': {'minAvailable': 1}}, [pod('b')]) == ''
 
 
-@pytest.mark.parametrize(('condition', 'meta', 'left'), [
-    ({'status': 'True', 'reason': 'EvictionByEvictionAPI'}, {}, 60.0),
-    ({'status': 'True', 'reason': 'TerminationByKubelet'}, {}, None),
-    ({'status': 'False'}, {}, None),
-    ({'status': 'True', 'reason': 'EvictionByEvictionAPI'}, {'deletionTimestamp': format_time(NOW)}, None),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('condition', 'meta', 'left'),
+    [
+        ({'status': 'True', 'reason': 'EvictionByEvictionAPI'}, {}, 60.0),
+        ({'status': 'True', 'reason': 'TerminationByKubelet'}, {}, None),
+        ({'status': 'False'}, {}, None),
+        ({'status': 'True', 'reason': 'EvictionByEvictionAPI'}, {'deletionTimestamp': format_time(NOW)}, None),
+    ],
+)
 def test_a_disruption_condition_is_reset_after_two_minutes_if_the_pod_is_not_deleted(condition, meta, left):
     said = pod('p', **meta)
     since = format_time(NOW - timedelta(seconds=60))
@@ -329,15 +357,18 @@ def test_the_first_pass_over_each_kind_of_job_matches_the_golden_file(golden):
         step = jobs.plan({'metadata': meta, 'spec': {'template': template, 'backoffLimit': 6, **spec}}, [], NOW)
         return {'status': step.status, 'create': step.create, 'note': step.note, 'recheck_s': step.recheck_s}
 
-    golden('job-first-pass', {
-        'single': first(completions=1, parallelism=1),
-        'three at a time': first(completions=7, parallelism=3),
-        'a work queue': first(parallelism=2),
-        'indexed': first(completions=3, parallelism=3, completionMode='Indexed'),
-        'suspended': first(completions=1, parallelism=1, suspend=True),
-        'with a deadline': first(completions=1, parallelism=1, activeDeadlineSeconds=60),
-        'of nothing': first(completions=0, parallelism=1),
-    })  # fmt: skip
+    golden(
+        'job-first-pass',
+        {
+            'single': first(completions=1, parallelism=1),
+            'three at a time': first(completions=7, parallelism=3),
+            'a work queue': first(parallelism=2),
+            'indexed': first(completions=3, parallelism=3, completionMode='Indexed'),
+            'suspended': first(completions=1, parallelism=1, suspend=True),
+            'with a deadline': first(completions=1, parallelism=1, activeDeadlineSeconds=60),
+            'of nothing': first(completions=0, parallelism=1),
+        },
+    )
 
 
 # --- the autoscaler
@@ -345,8 +376,10 @@ def test_the_first_pass_over_each_kind_of_job_matches_the_golden_file(golden):
 
 @given(
     st.lists(st.tuples(st.integers(0, 60), st.integers(0, 60)), min_size=1, max_size=40),
-    st.integers(1, 5), st.integers(0, 40), st.integers(0, 600),
-)  # fmt: skip
+    st.integers(1, 5),
+    st.integers(0, 40),
+    st.integers(0, 600),
+)
 def test_the_autoscaler_stays_within_its_bounds_and_comes_down_only_after_its_window(looks, low, more, window_s):
     spec = {'minReplicas': low, 'maxReplicas': low + more}
     spec['behavior'] = {'scaleDown': {'stabilizationWindowSeconds': window_s}}
@@ -380,9 +413,17 @@ def thing(name: str, *owners: str, kind: str = 'Pod', blocks: bool = False, **me
         {'apiVersion': 'apps/v1', 'kind': 'ReplicaSet', 'name': o, 'uid': o, 'blockOwnerDeletion': blocks}
         for o in owners
     ]
-    return {'kind': kind, 'metadata': {
-        'name': name, 'namespace': 'default', 'uid': name, 'resourceVersion': '1', 'ownerReferences': refs, **meta,
-    }}  # fmt: skip
+    return {
+        'kind': kind,
+        'metadata': {
+            'name': name,
+            'namespace': 'default',
+            'uid': name,
+            'resourceVersion': '1',
+            'ownerReferences': refs,
+            **meta,
+        },
+    }
 
 
 def test_garbage_collection_of_dependents_matches_the_golden_file(golden):
@@ -395,16 +436,19 @@ def test_garbage_collection_of_dependents_matches_the_golden_file(golden):
     foreground = {**going, 'finalizers': ['foregroundDeletion']}
     orphan = {**going, 'finalizers': ['orphan']}
     owner = thing('o', kind='ReplicaSet', **foreground)
-    golden('gc', {
-        'owner is there': said(thing('p', 'o'), {'o': 'solid'}),
-        'owner is gone': said(thing('p', 'o'), {'o': 'absent'}),
-        'one of two is gone': said(thing('p', 'o', 'q'), {'o': 'absent', 'q': 'solid'}),
-        'owner waits for it': said(thing('p', 'o', blocks=True), {'o': 'waiting'}, owner),
-        'owner in foreground with dependents': said(owner, {}, thing('p', 'o', blocks=True)),
-        'owner in foreground, all gone': said(owner, {}),
-        'owner that orphans': said(thing('o', kind='ReplicaSet', **orphan), {}, thing('p', 'o')),
-        'no owners': said(thing('p'), {}),
-    })  # fmt: skip
+    golden(
+        'gc',
+        {
+            'owner is there': said(thing('p', 'o'), {'o': 'solid'}),
+            'owner is gone': said(thing('p', 'o'), {'o': 'absent'}),
+            'one of two is gone': said(thing('p', 'o', 'q'), {'o': 'absent', 'q': 'solid'}),
+            'owner waits for it': said(thing('p', 'o', blocks=True), {'o': 'waiting'}, owner),
+            'owner in foreground with dependents': said(owner, {}, thing('p', 'o', blocks=True)),
+            'owner in foreground, all gone': said(owner, {}),
+            'owner that orphans': said(thing('o', kind='ReplicaSet', **orphan), {}, thing('p', 'o')),
+            'no owners': said(thing('p'), {}),
+        },
+    )
 
 
 def test_a_service_that_prefers_close_endpoints_gets_zone_hints():

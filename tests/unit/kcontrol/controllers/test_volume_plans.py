@@ -68,27 +68,32 @@ def test_the_plan_for_a_claim_matches_the_golden_file(name, asked, volumes, stor
 
 def test_the_plan_for_a_volume_matches_the_golden_file(golden):
     mine = claim('c', volumeName='v')
-    golden('volumebinder-volume', {
-        'free': dataclasses.asdict(binding.plan_volume(volume('v'), None)),
-        'bound': dataclasses.asdict(binding.plan_volume(volume('v', claim=mine), mine)),
-        'released': dataclasses.asdict(binding.plan_volume(volume('v', claim=mine), None)),
-        'deleted': dataclasses.asdict(
-            binding.plan_volume(volume('v', claim=mine, persistentVolumeReclaimPolicy='Delete'), None)
-        ),
-        'recycled': dataclasses.asdict(
-            binding.plan_volume(volume('v', claim=mine, persistentVolumeReclaimPolicy='Recycle'), None)
-        ),
-        'elsewhere': dataclasses.asdict(
-            binding.plan_volume(volume('v', claim=mine), claim('c', volumeName='other'))
-        ),
-        'elsewhere-and-ours': dataclasses.asdict(
-            binding.plan_volume(marked(volume('v', claim=mine), BY_CONTROLLER), claim('c', volumeName='other'))
-        ),
-        'elsewhere-and-provisioned': dataclasses.asdict(binding.plan_volume(
-            marked(volume('v', claim=mine, persistentVolumeReclaimPolicy='Delete'), binding.PROVISIONED_BY),
-            claim('c', volumeName='other'),
-        )),
-    })  # fmt: skip
+    golden(
+        'volumebinder-volume',
+        {
+            'free': dataclasses.asdict(binding.plan_volume(volume('v'), None)),
+            'bound': dataclasses.asdict(binding.plan_volume(volume('v', claim=mine), mine)),
+            'released': dataclasses.asdict(binding.plan_volume(volume('v', claim=mine), None)),
+            'deleted': dataclasses.asdict(
+                binding.plan_volume(volume('v', claim=mine, persistentVolumeReclaimPolicy='Delete'), None)
+            ),
+            'recycled': dataclasses.asdict(
+                binding.plan_volume(volume('v', claim=mine, persistentVolumeReclaimPolicy='Recycle'), None)
+            ),
+            'elsewhere': dataclasses.asdict(
+                binding.plan_volume(volume('v', claim=mine), claim('c', volumeName='other'))
+            ),
+            'elsewhere-and-ours': dataclasses.asdict(
+                binding.plan_volume(marked(volume('v', claim=mine), BY_CONTROLLER), claim('c', volumeName='other'))
+            ),
+            'elsewhere-and-provisioned': dataclasses.asdict(
+                binding.plan_volume(
+                    marked(volume('v', claim=mine, persistentVolumeReclaimPolicy='Delete'), binding.PROVISIONED_BY),
+                    claim('c', volumeName='other'),
+                )
+            ),
+        },
+    )
 
 
 def test_a_waiting_claim_names_the_pods_that_it_waits_for():
@@ -125,8 +130,11 @@ def test_a_claim_without_a_class_is_given_the_newest_default_and_one_that_wants_
         marks = {binding.DEFAULT_MARKS[0]: default}
         return {'metadata': {'name': name, 'creationTimestamp': created, 'annotations': marks}}
 
-    classes = [storage('old', '2026-01-01T00:00:00Z'), storage('new', '2026-02-01T00:00:00Z'),
-               storage('other', '2026-03-01T00:00:00Z', 'false')]  # fmt: skip
+    classes = [
+        storage('old', '2026-01-01T00:00:00Z'),
+        storage('new', '2026-02-01T00:00:00Z'),
+        storage('other', '2026-03-01T00:00:00Z', 'false'),
+    ]
     without = claim('c')
     del without['spec']['storageClassName']
     assert binding.default_class(without, classes) == 'new'
@@ -184,9 +192,15 @@ def test_a_volume_is_attached_where_a_pod_that_has_not_ended_uses_it(golden):
     assert [name_of(p) for p in attaching.users_of(held['v'], pods)] == ['a', 'b', 'c']
 
 
-@pytest.mark.parametrize(('modes', 'waits'), [
-    (['ReadWriteOnce'], True), (['ReadWriteOncePod'], True), (['ReadWriteOnce', 'ReadWriteMany'], False), ([], False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ('modes', 'waits'),
+    [
+        (['ReadWriteOnce'], True),
+        (['ReadWriteOncePod'], True),
+        (['ReadWriteOnce', 'ReadWriteMany'], False),
+        ([], False),
+    ],
+)
 def test_a_volume_for_one_node_is_not_attached_to_a_second(modes, waits):
     one = {'spec': {'nodeName': 'n1', 'source': {'persistentVolumeName': 'v'}}}
     two = {'spec': {'nodeName': 'n2', 'source': {'persistentVolumeName': 'v'}}}

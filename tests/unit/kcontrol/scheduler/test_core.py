@@ -51,8 +51,9 @@ def test_a_pod_being_resized_counts_with_the_larger_of_its_requested_and_allocat
     bench.core.pod_changed(None, placed)
     conditions = [{'type': 'PodResizePending', 'status': 'True', 'reason': reason}] if reason else []
     status = {
-        'containerStatuses': [{'name': 'c', 'allocatedResources': {'cpu': given}}], 'conditions': conditions,
-    }  # fmt: skip
+        'containerStatuses': [{'name': 'c', 'allocatedResources': {'cpu': given}}],
+        'conditions': conditions,
+    }
     bench.core.pod_changed(placed, pod('resized', cpu=wanted, nodeName='n', status=status))
     bench.pods(pod('new', cpu='2'))
     assert isinstance(bench.core.next(), Bind if fits else Failure)

@@ -190,12 +190,16 @@ async def test_a_volume_is_reserved_before_the_pod_that_needs_it_is_bound_and_as
     claim = {
         'metadata': {'name': 'c', 'namespace': 'default', 'uid': 'uid-c'},
         'spec': {**local, 'resources': {'requests': {'storage': '1Gi'}}},
-    }  # fmt: skip
+    }
     api.put('nodes', node('n'))
-    api.put('storageclasses', {
-        'metadata': {'name': 'local'}, 'provisioner': 'kubernetes.io/no-provisioner',
-        'volumeBindingMode': 'WaitForFirstConsumer',
-    })  # fmt: skip
+    api.put(
+        'storageclasses',
+        {
+            'metadata': {'name': 'local'},
+            'provisioner': 'kubernetes.io/no-provisioner',
+            'volumeBindingMode': 'WaitForFirstConsumer',
+        },
+    )
     api.put('persistentvolumes', {'metadata': {'name': 'disk'}, 'spec': {**local, 'capacity': {'storage': '1Gi'}}})
     api.put('persistentvolumeclaims', claim)
     api.put('pods', pod('p', volumes=[{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]))

@@ -134,11 +134,13 @@ def test_a_pod_within_an_exhausted_budget_is_spared_if_another_can_go(bench, nod
 
 
 def test_a_budget_protects_only_the_victims_that_would_exceed_it(pod):
-    budget = parse_budget({
-        'metadata': {'name': 'b', 'namespace': 'default'},
-        'spec': {'selector': {'matchLabels': {'app': 'db'}}},
-        'status': {'disruptionsAllowed': 1},
-    })  # fmt: skip
+    budget = parse_budget(
+        {
+            'metadata': {'name': 'b', 'namespace': 'default'},
+            'spec': {'selector': {'matchLabels': {'app': 'db'}}},
+            'status': {'disruptionsAllowed': 1},
+        }
+    )
     pods = [parse_pod(pod(n, labels={'app': 'db'})) for n in 'ab'] + [parse_pod(pod('c'))]
     protected, others = split_by_budget(pods, [budget])
     assert [p.name for p in protected] == ['b']

@@ -7,9 +7,11 @@ from kcontrol.scheduler.plugins import DEFAULT_PROFILE
 from tests.support.kcontrol.scheduler.reference.compare import compare
 
 NOT_MODELLED = {
-    'rejected by DynamicResources', 'ranked by DynamicResources', 'rejected by NodeDeclaredFeatures',
+    'rejected by DynamicResources',
+    'ranked by DynamicResources',
+    'rejected by NodeDeclaredFeatures',
     'ranked by VolumeBinding',
-}  # fmt: skip
+}
 """These have their own tests, in test_devices.py and test_releases.py."""
 
 

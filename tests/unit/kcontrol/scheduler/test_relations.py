@@ -52,10 +52,10 @@ def test_affinity_looks_only_into_its_own_namespace_unless_told_otherwise(zones,
     assert 'affinity rules' in zones.failure(pod('p', affinity={'podAffinity': {REQUIRED: [plain]}})).message
     zones.pods(
         pod('q', affinity={'podAffinity': {REQUIRED: [{**plain, 'namespaces': ['data']}]}}),
-        pod('r', affinity={
-            'podAffinity': {REQUIRED: [{**plain, 'namespaceSelector': {'matchLabels': {'team': 'd'}}}]}
-        }),
-    )  # fmt: skip
+        pod(
+            'r', affinity={'podAffinity': {REQUIRED: [{**plain, 'namespaceSelector': {'matchLabels': {'team': 'd'}}}]}}
+        ),
+    )
     placed = zones.run()
     assert placed['q'][0] == placed['r'][0] == 'b'
 
@@ -105,9 +105,12 @@ def test_the_preference_of_a_placed_pod_attracts_a_pod_without_rules(zones, pod,
 
 def spread(skew=1, key=ZONE, when='DoNotSchedule', **more):
     return {
-        'maxSkew': skew, 'topologyKey': key, 'whenUnsatisfiable': when,
-        'labelSelector': {'matchLabels': {'app': 'x'}}, **more,
-    }  # fmt: skip
+        'maxSkew': skew,
+        'topologyKey': key,
+        'whenUnsatisfiable': when,
+        'labelSelector': {'matchLabels': {'app': 'x'}},
+        **more,
+    }
 
 
 def test_hard_spread_keeps_the_zones_balanced(zones, pod):
@@ -144,9 +147,9 @@ def test_a_terminating_pod_does_not_count_for_spread(zones, pod):
 def test_min_domains_counts_missing_zones_as_empty(zones, pod):
     zones.pods(pod('1', labels={'app': 'x'}, nodeName='a1'), pod('2', labels={'app': 'x'}, nodeName='b1'))
     rule = spread(minDomains=3)
-    assert 'spread constraints' in zones.failure(
-        pod('p', labels={'app': 'x'}, topologySpreadConstraints=[rule])
-    ).message  # fmt: skip
+    assert (
+        'spread constraints' in zones.failure(pod('p', labels={'app': 'x'}, topologySpreadConstraints=[rule])).message
+    )
 
 
 def test_spread_counts_only_nodes_that_the_pod_may_use(zones, pod):
@@ -155,9 +158,11 @@ def test_spread_counts_only_nodes_that_the_pod_may_use(zones, pod):
     zones.pods(wanted)
     assert zones.run()['p'][0] == 'a'
     ignoring = pod(
-        'q', labels={'app': 'x'}, nodeSelector={ZONE: 'a'},
+        'q',
+        labels={'app': 'x'},
+        nodeSelector={ZONE: 'a'},
         topologySpreadConstraints=[spread(nodeAffinityPolicy='Ignore')],
-    )  # fmt: skip
+    )
     assert 'spread constraints' in zones.failure(ignoring).message
 
 

@@ -66,10 +66,12 @@ def world(bench, node):
         ([], 'persistentvolumeclaim "c" not found'),
         ([claim('c', class_='')], 'pod has unbound immediate PersistentVolumeClaims'),
         ([claim('c', deletionTimestamp='2026-01-01T00:00:00Z')], 'persistentvolumeclaim "c" is being deleted'),
-        ([{**claim('c', volume='v'), 'status': {'phase': 'Lost'}}],
-         'persistentvolumeclaim "c" bound to non-existent persistentvolume "v"'),
+        (
+            [{**claim('c', volume='v'), 'status': {'phase': 'Lost'}}],
+            'persistentvolumeclaim "c" bound to non-existent persistentvolume "v"',
+        ),
     ],
-)  # fmt: skip
+)
 @in_the_words_of_1_33
 def test_a_claim_problem_that_affects_all_nodes_is_reported_without_node_counts(world, pod, given, text):
     world.add(*given)
@@ -110,8 +112,9 @@ def test_a_claim_gets_the_smallest_free_volume_of_the_node_before_the_pod_is_bou
     asked = world.core.next()
     assert isinstance(asked, BindVolumes)
     assert (asked.pod.node, [(v['metadata']['name'], c['metadata']['name']) for v, c in asked.choice.bind]) == (
-        'a', [('small', 'c')],
-    )  # fmt: skip
+        'a',
+        [('small', 'c')],
+    )
     world.core.volumes_written(asked.pod)
     assert world.core.next() is None
     world.add(claim('c', volume='small'))
@@ -174,10 +177,16 @@ def test_a_node_is_rejected_if_its_driver_reports_too_little_capacity(world, pod
     text = '2 node(s) did not have enough free storage'
     assert world.failure(pod('p', volumes=uses('c'))).message == f'0/2 nodes are available: {text}. {UNHELPFUL}'
     for number, (where, size) in enumerate((('a', '1Gi'), ('b', '2Gi'))):
-        world.core.storage_changed('capacities', None, {
-            'metadata': {'name': f'c{number}', 'namespace': 'csi'}, 'storageClassName': 'made', 'capacity': size,
-            'nodeTopology': {'matchLabels': {'kubernetes.io/hostname': where}},
-        })  # fmt: skip
+        world.core.storage_changed(
+            'capacities',
+            None,
+            {
+                'metadata': {'name': f'c{number}', 'namespace': 'csi'},
+                'storageClassName': 'made',
+                'capacity': size,
+                'nodeTopology': {'matchLabels': {'kubernetes.io/hostname': where}},
+            },
+        )
     world.now += 2
     assert world.core.next().pod.node == 'b'
 

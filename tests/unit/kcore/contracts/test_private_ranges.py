@@ -31,9 +31,13 @@ def test_random_text_is_a_valid_published_port_or_a_value_error():
 
 @pytest.mark.parametrize(
     ('pods', 'services', 'why'),
-    [('127.64.0.0/16', '10.96.0.0/16', 'reserved'), ('10.0.0.0/16', '241.0.0.0/16', 'reserved'),
-     ('10.0.0.0/8', '172.16.0.0/16', '/16 to'), ('10.96.0.0/16', '10.96.0.0/12', 'overlap')],
-)  # fmt: skip
+    [
+        ('127.64.0.0/16', '10.96.0.0/16', 'reserved'),
+        ('10.0.0.0/16', '241.0.0.0/16', 'reserved'),
+        ('10.0.0.0/8', '172.16.0.0/16', '/16 to'),
+        ('10.96.0.0/16', '10.96.0.0/12', 'overlap'),
+    ],
+)
 def test_ranges_that_the_nodes_cannot_serve_are_refused(pods, services, why):
     with pytest.raises(ValueError, match=why):
         check_ranges(pods, services)

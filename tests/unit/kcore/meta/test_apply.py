@@ -186,11 +186,12 @@ _specs = st.fixed_dictionaries(
     optional={
         'replicas': st.integers(0, 2),
         'containers': st.lists(st.sampled_from('abc'), unique=True, max_size=3).flatmap(
-            lambda names: st.tuples(*[st.fixed_dictionaries({'name': st.just(n)}, optional={'image': st.sampled_from('xy')})  # noqa: E501
-                                      for n in names]).map(list)
+            lambda names: st.tuples(
+                *[st.fixed_dictionaries({'name': st.just(n)}, optional={'image': st.sampled_from('xy')}) for n in names]
+            ).map(list)
         ),
     },
-)  # fmt: skip
+)
 
 
 @given(st.lists(st.tuples(st.sampled_from([A, B]), _specs), min_size=1, max_size=5))

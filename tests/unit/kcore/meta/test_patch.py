@@ -173,9 +173,11 @@ def test_random_json_patches_fail_only_with_a_patch_error():
     rng, applied = random.Random(1), 0
     paths = ['', '/', 'a', '/a', '/a/0', '/a/-', '/a/-1', '/a/0/b', '/a/1/0', '/c/d', '/c/d/0', None, 1, []]
     choices = {
-        'op': ['add', 'remove', 'replace', 'move', 'copy', 'test', None, []], 'path': paths, 'from': paths,
+        'op': ['add', 'remove', 'replace', 'move', 'copy', 'test', None, []],
+        'path': paths,
+        'from': paths,
         'value': [None, 1, 'x', [], {}, [[]]],
-    }  # fmt: skip
+    }
     for _ in range(3000):
         operations = [{key: rng.choice(values) for key, values in choices.items()} for _ in range(2)]
         with contextlib.suppress(patch.PatchError):
@@ -230,10 +232,13 @@ class Counted(str):
 
 @pytest.mark.parametrize(
     'make',
-    [lambda names: {'set': names}, lambda names: {'$deleteFromPrimitiveList/set': names},
-     lambda names: {'items': [{'name': name, '$patch': 'delete'} for name in names]},
-     lambda names: {'labels': {'$retainKeys': names}}],
-)  # fmt: skip
+    [
+        lambda names: {'set': names},
+        lambda names: {'$deleteFromPrimitiveList/set': names},
+        lambda names: {'items': [{'name': name, '$patch': 'delete'} for name in names]},
+        lambda names: {'labels': {'$retainKeys': names}},
+    ],
+)
 def test_a_strategic_patch_of_a_list_is_not_quadratic(make):
     old, new = ([Counted(f'{prefix}{n}') for n in range(200)] for prefix in 'ab')
     stored = {'set': old, 'items': [{'name': name} for name in old], 'labels': dict.fromkeys(old, '')}

@@ -6,16 +6,28 @@ from kcore.meta.schema import ANY, Node
 from kcore.meta.typed import joined, misfits
 
 PORTS = Node(
-    'array', list_type='map', keys=('port', 'protocol'),
+    'array',
+    list_type='map',
+    keys=('port', 'protocol'),
     items=Node('object', fields={'port': Node('int32'), 'protocol': Node('string')}),
-)  # fmt: skip
+)
 NAMED = Node('array', list_type='map', keys=('name',), items=Node('object', fields={'name': Node('string')}))
-SCHEMA = Node('object', fields={
-    'n': Node('int32'), 's': Node('string'), 'b': Node('boolean'), 'any': ANY, 'ports': PORTS, 'named': NAMED,
-    'set': Node('array', list_type='set', items=Node('string')), 'plain': Node('array', items=Node('string')),
-    'labels': Node('map', items=Node('string')), 'quantity': Node('quantity'),
-    'kept': Node('object', preserve_unknown=True, fields={'n': Node('int32')}),
-})  # fmt: skip
+SCHEMA = Node(
+    'object',
+    fields={
+        'n': Node('int32'),
+        's': Node('string'),
+        'b': Node('boolean'),
+        'any': ANY,
+        'ports': PORTS,
+        'named': NAMED,
+        'set': Node('array', list_type='set', items=Node('string')),
+        'plain': Node('array', items=Node('string')),
+        'labels': Node('map', items=Node('string')),
+        'quantity': Node('quantity'),
+        'kept': Node('object', preserve_unknown=True, fields={'n': Node('int32')}),
+    },
+)
 
 
 @pytest.mark.parametrize(

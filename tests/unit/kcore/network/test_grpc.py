@@ -290,10 +290,16 @@ def requests(paths: list[bytes], tokens: list[bytes]) -> bytes:
     """Calls whose headers are compressed with a table, as Go's are."""
     encoder, out = hpack.Encoder(), frames.PREFACE + frames.settings({})
     for n, (path, token) in enumerate(zip(paths, tokens, strict=True)):
-        block = encoder.encode([
-            (':method', 'POST'), (':scheme', 'http'), (':path', path), ('content-type', 'application/grpc'),
-            ('token', token),
-        ], huffman=False)  # fmt: skip
+        block = encoder.encode(
+            [
+                (':method', 'POST'),
+                (':scheme', 'http'),
+                (':path', path),
+                ('content-type', 'application/grpc'),
+                ('token', token),
+            ],
+            huffman=False,
+        )
         out += frames.header_frames(2 * n + 1, block, end=False)
         out += frames.frame(frames.DATA, frames.END_STREAM, 2 * n + 1, prefixed(b'text'))
     return out

@@ -25,5 +25,8 @@ def test_a_join_token_comes_from_a_flag_or_from_a_file_and_never_from_both(tmp_p
 def test_an_agent_with_a_cluster_dns_address_runs_a_name_server() -> None:
     assert names('', '127.160.0.1:10250') == []
     assert names('127.96.0.10', '127.160.0.1:10250') == [
-        '--cluster-dns', '127.96.0.10', '--dns-listen', '127.160.0.1:10053',
-    ]  # fmt: skip
+        '--cluster-dns',
+        '127.96.0.10',
+        '--dns-listen',
+        '127.160.0.1:10053',
+    ]

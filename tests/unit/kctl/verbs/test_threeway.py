@@ -64,8 +64,9 @@ def test_without_a_schema_the_patch_is_a_json_merge_patch():
 LABELS = st.dictionaries(st.sampled_from('abc'), st.sampled_from('12'), max_size=3)
 CONTAINERS = st.lists(
     st.fixed_dictionaries({'name': st.sampled_from('xyz'), 'image': st.sampled_from('12')}),
-    max_size=3, unique_by=lambda c: c['name'],
-)  # fmt: skip
+    max_size=3,
+    unique_by=lambda c: c['name'],
+)
 OBJECTS = st.builds(lambda labels, cs: {'metadata': {'labels': labels}, 'spec': {'containers': cs}}, LABELS, CONTAINERS)
 
 

@@ -70,9 +70,13 @@ class Garbage:
             (root / name / 'data').write_bytes(b'x' * (1 << 20))
         self.in_use, self.said, self.metrics = set(), [], KubeletMetrics()
         self.collector = ImageCollector(
-            self.env, self.store, GcPolicy(85, 80, 120, maximum_age_s), in_use=lambda: self.in_use,
-            metrics=self.metrics, warn=lambda reason, text: self.said.append((reason, text)),
-        )  # fmt: skip
+            self.env,
+            self.store,
+            GcPolicy(85, 80, 120, maximum_age_s),
+            in_use=lambda: self.in_use,
+            metrics=self.metrics,
+            warn=lambda reason, text: self.said.append((reason, text)),
+        )
 
     def full(self, missing):
         """Make the disk so full that `missing` bytes must be freed to reach the low threshold."""
@@ -147,9 +151,12 @@ def test_repeated_failures_of_image_collection_emit_their_own_event(tmp_path):
 
     g.world.run(script())
     assert looks == [
-        ['FreeDiskSpaceFailed'], ['FreeDiskSpaceFailed', 'ImageGCFailed'], [], ['InvalidDiskCapacity'],
+        ['FreeDiskSpaceFailed'],
+        ['FreeDiskSpaceFailed', 'ImageGCFailed'],
+        [],
+        ['InvalidDiskCapacity'],
         ['InvalidDiskCapacity', 'ImageGCFailed'],
-    ]  # fmt: skip
+    ]
 
 
 def test_an_image_that_cannot_be_removed_is_reported_and_retried_and_the_others_are_removed(tmp_path, monkeypatch):

@@ -37,9 +37,12 @@ def test_the_file_of_the_manual_gives_valid_slices(tmp_path):
     assert half['consumesCounters'] == [{'counterSet': 'gpu-1', 'counters': {'slots': {'value': '2'}}}]
     assert counters['spec']['sharedCounters'][1] == {'name': 'gpu-1', 'counters': {'slots': {'value': '4'}}}
     assert half['attributes'] == {
-        'index': {'int': 1}, 'parts': {'int': 2}, 'model': {'string': 'A100'}, 'cores': {'int': 108},
+        'index': {'int': 1},
+        'parts': {'int': 2},
+        'model': {'string': 'A100'},
+        'cores': {'int': 108},
         'driverVersion': {'version': '1.2.3'},
-    }  # fmt: skip
+    }
     assert nic['spec']['devices'][0]['allowMultipleAllocations']
     assert len(slices_of(str(file), node={'metadata': {'name': 'node-2', 'uid': 'u'}})) == 3
 

@@ -96,8 +96,11 @@ def node(env, tmp_path):
 async def test_an_agent_emits_events_for_its_start_and_for_what_changed_while_it_was_away(node):
     first = await node.live(ready=False)
     assert [reason for _, reason, _ in first] == [
-        'Starting', 'NodeHasSufficientMemory', 'NodeHasNoDiskPressure', 'NodeHasSufficientPID',
-    ]  # fmt: skip
+        'Starting',
+        'NodeHasSufficientMemory',
+        'NodeHasNoDiskPressure',
+        'NodeHasSufficientPID',
+    ]
     assert first[0] == ('Normal', 'Starting', 'Starting kubelet.')
     assert ('Normal', 'NodeReady', 'Node n status is now: NodeReady') in await node.live()
     assert [reason for _, reason, _ in await node.live()] == ['Starting']

@@ -40,9 +40,12 @@ def node(env, tmp_path):
         hosts = Hosts(insecure=frozenset({'localhost:5000'}))
         place = Place(tmp_path, 'node', 'amd64', hosts, tmp_path, hosted=Hosted(env.disk, tmp_path, 6455))
         host = SimpleNamespace(
-            env=env, default_driver=driver, objects=SimpleNamespace(read=read), machine_programs=programs,
+            env=env,
+            default_driver=driver,
+            objects=SimpleNamespace(read=read),
+            machine_programs=programs,
             images=ImageStore(env, tmp_path, registry=RegistryImages(env, place)),
-        )  # fmt: skip
+        )
         pod = {'metadata': {'name': 'p', 'namespace': 'team', 'uid': 'u', **(meta or {})}, 'spec': {}}
         handle = Handle('process', 'u', '', 1, 1, own_network=own_network)
         state = PodState(Checkpoint(pod, handle=handle, level=saved), Paths(tmp_path), driver, pod)

@@ -55,11 +55,12 @@ def test_the_downward_api_knows_the_pod(make_pod, path, expected):
 @pytest.mark.parametrize(
     ('ref', 'expected'),
     [
-        ({'resource': 'limits.cpu'}, '2'), ({'resource': 'limits.cpu', 'divisor': '1m'}, '1500'),
+        ({'resource': 'limits.cpu'}, '2'),
+        ({'resource': 'limits.cpu', 'divisor': '1m'}, '1500'),
         ({'resource': 'requests.cpu', 'divisor': '1m'}, '1500'),
         ({'resource': 'limits.memory', 'divisor': '1Mi'}, '8192'),
     ],
-)  # fmt: skip
+)
 def test_resource_field_references_are_divided_and_rounded_up(make_pod, ref, expected):
     got = env_of(
         make_pod, resources={'limits': {'cpu': '1500m'}}, env=[{'name': 'X', 'valueFrom': {'resourceFieldRef': ref}}]
@@ -70,9 +71,11 @@ def test_resource_field_references_are_divided_and_rounded_up(make_pod, ref, exp
 def test_config_maps_and_secrets_fill_the_environment(make_pod):
     sources = Sources({'m': {'data': {'K': 'v'}}}, {'s': {'data': {'P': base64.b64encode(b'w').decode()}}})
     got = env_of(
-        make_pod, sources, envFrom=[{'configMapRef': {'name': 'm'}, 'prefix': 'X_'}, {'secretRef': {'name': 's'}}],
+        make_pod,
+        sources,
+        envFrom=[{'configMapRef': {'name': 'm'}, 'prefix': 'X_'}, {'secretRef': {'name': 's'}}],
         env=[{'name': 'A', 'valueFrom': {'configMapKeyRef': {'name': 'm', 'key': 'K'}}}],
-    )  # fmt: skip
+    )
     assert got == {'X_K': 'v', 'P': 'w', 'A': 'v'}
 
 

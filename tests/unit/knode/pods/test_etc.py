@@ -49,13 +49,23 @@ OF_MACHINE = '# comment\nnameserver 9.9.9.9\nsearch home\noptions ndots:1 rotate
     [
         ({}, ''),
         ({'dnsPolicy': 'ClusterFirst'}, ''),
-        ({'dnsPolicy': 'None', 'dnsConfig': {'nameservers': ['1.1.1.1'], 'searches': ['a.b']}},
-         'nameserver 1.1.1.1\nsearch a.b\n'),
-        ({'dnsPolicy': 'Default', 'dnsConfig': {'nameservers': ['1.1.1.1'], 'searches': ['home', 'work'],
-                                                'options': [{'name': 'ndots', 'value': '3'}, {'name': 'debug'}]}},
-         'nameserver 9.9.9.9\nnameserver 1.1.1.1\nsearch home work\noptions ndots:3 rotate debug\n'),
+        (
+            {'dnsPolicy': 'None', 'dnsConfig': {'nameservers': ['1.1.1.1'], 'searches': ['a.b']}},
+            'nameserver 1.1.1.1\nsearch a.b\n',
+        ),
+        (
+            {
+                'dnsPolicy': 'Default',
+                'dnsConfig': {
+                    'nameservers': ['1.1.1.1'],
+                    'searches': ['home', 'work'],
+                    'options': [{'name': 'ndots', 'value': '3'}, {'name': 'debug'}],
+                },
+            },
+            'nameserver 9.9.9.9\nnameserver 1.1.1.1\nsearch home work\noptions ndots:3 rotate debug\n',
+        ),
     ],
-)  # fmt: skip
+)
 def test_a_pod_configures_its_resolver(make_pod, spec, text):
     assert etc.resolver(make_pod(**spec), OF_MACHINE) == text
 

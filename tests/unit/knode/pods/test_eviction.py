@@ -27,9 +27,11 @@ def memory(mi: int) -> dict[str, Level]:
 
 def test_thresholds_are_parsed_in_the_kubelets_syntax():
     found = thresholds(
-        'memory.available<100Mi,nodefs.available<10%', 'memory.available<1.5Gi', 'memory.available=1m30s',
+        'memory.available<100Mi,nodefs.available<10%',
+        'memory.available<1.5Gi',
+        'memory.available=1m30s',
         'memory.available=50Mi',
-    )  # fmt: skip
+    )
     assert found == (
         Threshold('memory.available', Amount(100 * MI), Amount(50 * MI)),
         Threshold('nodefs.available', Amount(share=0.1)),
@@ -207,9 +209,15 @@ def test_a_pod_is_evicted_when_images_cannot_be_removed_and_the_age_of_the_stats
             name='n', kubeconfig='/dev/null', data_dir=tmp_path, eviction_hard='nodefs.available<1000Pi'
         )
         manager = EvictionManager(
-            config, node.env, node.workers.values, SimpleNamespace(**figures), metrics=node.host.metrics,
-            set_conditions=lambda conditions: None, emit=lambda *words: emitted.append(words), free_images=stuck,
-        )  # fmt: skip
+            config,
+            node.env,
+            node.workers.values,
+            SimpleNamespace(**figures),
+            metrics=node.host.metrics,
+            set_conditions=lambda conditions: None,
+            emit=lambda *words: emitted.append(words),
+            free_images=stuck,
+        )
         node.create('p')
         await asyncio.sleep(7)
         assert await manager.look()

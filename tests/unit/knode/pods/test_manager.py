@@ -49,13 +49,16 @@ def test_a_critical_pod_waits_until_others_have_made_room(node):
     node.run(script)
     gone = node.status('small')
     assert (gone['phase'], gone['reason'], gone['message']) == (
-        'Failed', 'Preempting', 'Preempted in order to admit critical pod',
-    )  # fmt: skip
+        'Failed',
+        'Preempting',
+        'Preempted in order to admit critical pod',
+    )
     assert figures(node)['kubelet_preemptions{preemption_signal="cpu"}'] == 1
     told = next(c for c in gone['conditions'] if c['type'] == 'DisruptionTarget')
     assert (told['reason'], told['message']) == (
-        'TerminationByKubelet', 'Pod was preempted by Kubelet to accommodate a critical pod.',
-    )  # fmt: skip
+        'TerminationByKubelet',
+        'Pod was preempted by Kubelet to accommodate a critical pod.',
+    )
     assert node.status('large')['phase'] == node.status('critical')['phase'] == 'Running'
     assert next(at for at, n, s in node.told if n == 'critical' and s['phase'] == 'Running') == pytest.approx(14, abs=1)
 
@@ -157,8 +160,10 @@ def test_a_runtime_class_names_the_driver_by_its_handler(node):
         node.create('plain')
         await asyncio.sleep(5)
         assert {s.key: s.driver.name for s in node.workers.states() if s.sandbox} == {
-            'default/fast': 'other', 'default/plain': 'simulated', 'default/private': 'simulated',
-        }  # fmt: skip
+            'default/fast': 'other',
+            'default/plain': 'simulated',
+            'default/private': 'simulated',
+        }
         node.objects['runtimeclasses//absent'] = {'handler': 'process'}
         await asyncio.sleep(20)
 
@@ -186,10 +191,11 @@ def test_a_claim_is_mounted_as_the_directory_of_its_persistent_volume(node, tmp_
     owner = {'kind': 'Pod', 'uid': 'u2', 'controller': True}
     claims, volumes = 'persistentvolumeclaims/default/', 'persistentvolumes//'
     node.objects = {
-        claims + 'mine': claim('mine'), volumes + 'pv': pv(local={'path': str(place)}),
+        claims + 'mine': claim('mine'),
+        volumes + 'pv': pv(local={'path': str(place)}),
         claims + 'own-scratch': claim('own-scratch', 'made', uid='c2', ownerReferences=[owner]),
         volumes + 'made': pv('c2', hostPath={'path': str(tmp_path / 'made'), 'type': 'DirectoryOrCreate'}),
-    }  # fmt: skip
+    }
 
     async def script():
         node.create('p', **CLAIMING)
@@ -328,8 +334,9 @@ def test_a_container_counts_as_running_when_its_post_start_hook_is_done_and_the_
 
     node.run(script)
     assert [(round(at), text) for at, _, text in node.heard('p', 'Started')] == [
-        (0, 'Container started'), (7, 'Container started'),
-    ]  # fmt: skip
+        (0, 'Container started'),
+        (7, 'Container started'),
+    ]
     told = node.status('p')
     assert (told['phase'], [c['ready'] for c in told['containerStatuses']]) == ('Running', [True, True])
 
@@ -393,29 +400,35 @@ def test_pod_lifecycle_metrics_have_the_kubelets_names(node):
     assert {
         name: found[name]
         for name in (
-            'kubelet_started_pods_total', 'kubelet_started_pods_errors_total',
+            'kubelet_started_pods_total',
+            'kubelet_started_pods_errors_total',
             'kubelet_started_containers_errors_total{code="RunContainerError",container_type="container"}',
-            'kubelet_pod_start_duration_seconds_count', 'kubelet_pod_start_duration_seconds_bucket{le="2.0"}',
+            'kubelet_pod_start_duration_seconds_count',
+            'kubelet_pod_start_duration_seconds_bucket{le="2.0"}',
             'kubelet_runtime_operations_total{operation_type="run_podsandbox"}',
             'kubelet_runtime_operations_total{operation_type="stop_container"}',
             'kubelet_run_podsandbox_duration_seconds_count{runtime_handler=""}',
             'kubelet_pod_start_total_duration_seconds_count',
             'kubelet_pod_start_sli_duration_seconds_bucket{le="4.0"}',
             'kubelet_pod_start_sli_duration_seconds_bucket{le="6.0"}',
-            'kubelet_pod_worker_start_duration_seconds_count', 'kubelet_containers_per_pod_count_sum',
+            'kubelet_pod_worker_start_duration_seconds_count',
+            'kubelet_containers_per_pod_count_sum',
         )
     } == {
-        'kubelet_started_pods_total': 3, 'kubelet_started_pods_errors_total': 0,
+        'kubelet_started_pods_total': 3,
+        'kubelet_started_pods_errors_total': 0,
         'kubelet_started_containers_errors_total{code="RunContainerError",container_type="container"}': 1,
-        'kubelet_pod_start_duration_seconds_count': 2, 'kubelet_pod_start_duration_seconds_bucket{le="2.0"}': 1,
+        'kubelet_pod_start_duration_seconds_count': 2,
+        'kubelet_pod_start_duration_seconds_bucket{le="2.0"}': 1,
         'kubelet_runtime_operations_total{operation_type="run_podsandbox"}': 3,
         'kubelet_runtime_operations_total{operation_type="stop_container"}': 1,
         'kubelet_run_podsandbox_duration_seconds_count{runtime_handler=""}': 3,
         'kubelet_pod_start_total_duration_seconds_count': 1,
         'kubelet_pod_start_sli_duration_seconds_bucket{le="4.0"}': 0,
         'kubelet_pod_start_sli_duration_seconds_bucket{le="6.0"}': 1,
-        'kubelet_pod_worker_start_duration_seconds_count': 3, 'kubelet_containers_per_pod_count_sum': 3,
-    }  # fmt: skip
+        'kubelet_pod_worker_start_duration_seconds_count': 3,
+        'kubelet_containers_per_pod_count_sum': 3,
+    }
     errors = 'kubelet_started_containers_errors_total{code="CreateContainerConfigError",container_type="container"}'
     assert found['kubelet_started_containers_total{container_type="container"}'] == 2 + found[errors]
     assert found[errors] >= 1

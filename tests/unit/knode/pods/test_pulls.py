@@ -159,10 +159,17 @@ def test_a_refused_pull_backs_off_as_long_as_the_registry_wants(make_node):
     node.run(script)
     back_off = ['Back-off pulling image "nginx"', 'Error: ImagePullBackOff']
     assert said(node)[:12] == [
-        'Pulling image "nginx"', 'Failed to pull image "nginx": no', 'Error: ErrImagePull', *back_off,
-        'Pulling image "nginx"', 'Failed to pull image "nginx": busy', 'Error: ErrImagePull', *back_off,
-        'Pulling image "nginx"', 'Successfully pulled image "nginx" in 1s (1s including waiting). Image size: 7 bytes.',
-    ]  # fmt: skip
+        'Pulling image "nginx"',
+        'Failed to pull image "nginx": no',
+        'Error: ErrImagePull',
+        *back_off,
+        'Pulling image "nginx"',
+        'Failed to pull image "nginx": busy',
+        'Error: ErrImagePull',
+        *back_off,
+        'Pulling image "nginx"',
+        'Successfully pulled image "nginx" in 1s (1s including waiting). Image size: 7 bytes.',
+    ]
     first, second, third = (at for at, *_ in node.heard('p', 'Pulling'))
     assert (round(second - first), round(third - second)) == (11, 61)
 
@@ -202,8 +209,10 @@ def test_pull_secrets_are_sent_to_the_registry(make_node):
     config = {'auths': {'ghcr.io': {'username': 'me', 'password': 'p'}}}
     data = {'.dockerconfigjson': base64.b64encode(json.dumps(config).encode()).decode()}
     node.objects['secrets/default/mine'] = {
-        'metadata': {'name': 'mine'}, 'type': 'kubernetes.io/dockerconfigjson', 'data': data,
-    }  # fmt: skip
+        'metadata': {'name': 'mine'},
+        'type': 'kubernetes.io/dockerconfigjson',
+        'data': data,
+    }
 
     async def script():
         node.create('p', **pod('ghcr.io/me/app'), imagePullSecrets=[{'name': 'mine'}, {'name': 'gone'}, {}])
@@ -316,9 +325,10 @@ def test_an_image_that_a_pods_login_has_pulled_needs_that_login_or_its_secret(tm
     def run_with(name, secret, password, policy='Never'):
         config = json.dumps({'docker.io': {'username': 'me', 'password': password}})
         node.objects[f'secrets/default/{secret}'] = {
-            'metadata': {'name': secret, 'uid': secret}, 'type': 'kubernetes.io/dockercfg',
+            'metadata': {'name': secret, 'uid': secret},
+            'type': 'kubernetes.io/dockercfg',
             'data': {'.dockercfg': base64.b64encode(config.encode()).decode()},
-        }  # fmt: skip
+        }
         node.create(name, {'run-for': '4'}, imagePullSecrets=[{'name': secret}], **pod(imagePullPolicy=policy))
 
     async def script():

@@ -255,10 +255,13 @@ SUMMARY = '{"containers":[{"name":"c","resources":{"requests":{"cpu":"2"}}}]'
     [
         ('1.33', [], []),
         ('1.34', ['observedGeneration'], [f'Pod resize completed: {SUMMARY}}}']),
-        ('1.36', ['observedGeneration', 'resources', 'allocatedResources'],
-         [f'Pod resize {step}: {SUMMARY},"generation":2}}' for step in ('started', 'completed')]),
+        (
+            '1.36',
+            ['observedGeneration', 'resources', 'allocatedResources'],
+            [f'Pod resize {step}: {SUMMARY},"generation":2}}' for step in ('started', 'completed')],
+        ),
     ],
-)  # fmt: skip
+)
 def test_a_resize_is_reported_as_in_the_clusters_release(tmp_path, release, fields, events):
     node = VirtualNode(tmp_path, gates=gates_of(release))
 

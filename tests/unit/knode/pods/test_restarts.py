@@ -108,8 +108,10 @@ def test_a_sidecars_exit_restarts_all_containers_in_the_same_sandbox(tmp_path):
     steps = [(at, s['phase'], condition(s, 'AllContainersRestarting')) for at, _, s in node.told if at > 3]
     assert list(dict.fromkeys(steps)) == [
         (22, 'Running', ('True', 'RestartAllContainersStarted')),
-        (24, 'Running', ('False', None)), (24, 'Pending', ('False', None)), (26, 'Running', ('False', None)),
-    ]  # fmt: skip
+        (24, 'Running', ('False', None)),
+        (24, 'Pending', ('False', None)),
+        (26, 'Running', ('False', None)),
+    ]
     status = node.status('p')
     shown = [*status['initContainerStatuses'], *status['containerStatuses']]
     ends = [(s['restartCount'], s['lastState']['terminated']['reason']) for s in shown]

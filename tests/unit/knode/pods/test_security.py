@@ -59,11 +59,13 @@ def test_an_agent_without_privilege_has_nothing_to_drop():
     [
         ({}, (None, None, ())),
         ({'runAsUser': 1000}, (1000, 0, ())),
-        ({'runAsUser': 1000, 'runAsGroup': 2000, 'fsGroup': 3000, 'supplementalGroups': [4000]},
-         (1000, 2000, (4000, 3000))),
+        (
+            {'runAsUser': 1000, 'runAsGroup': 2000, 'fsGroup': 3000, 'supplementalGroups': [4000]},
+            (1000, 2000, (4000, 3000)),
+        ),
         ({'fsGroup': 3000}, (os.geteuid(), 0, (3000,))),
     ],
-)  # fmt: skip
+)
 def test_users_and_groups_are_as_asked_where_the_agent_can_change_them(make_pod, wishes, found):
     pod = make_pod()
     assert security.user(pod, pod['spec']['containers'][0], wishes, ROOT) == found
@@ -136,7 +138,9 @@ def test_groups_that_cannot_be_given_are_announced():
 
 def test_a_container_status_shows_its_user():
     assert security.identity(1000, 2000, (3000, 2000)) == {
-        'uid': 1000, 'gid': 2000, 'supplementalGroups': [2000, 3000],
-    }  # fmt: skip
+        'uid': 1000,
+        'gid': 2000,
+        'supplementalGroups': [2000, 3000],
+    }
     own = security.identity(None, None, ())
     assert (own['uid'], own['gid'], own['supplementalGroups'][0]) == (os.geteuid(), os.getegid(), os.getegid())

@@ -32,8 +32,13 @@ def pod(revision: int, **status: Any) -> dict[str, Any]:
 
 def shown(**other: Any) -> dict[str, Any]:
     """STATUS as the API shows it."""
-    return {'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True'}, {'type': 'x.io/mine'}],
-            'containerStatuses': [{'name': 'c', 'ready': True}], 'qosClass': 'Burstable', **other}  # fmt: skip
+    return {
+        'phase': 'Running',
+        'conditions': [{'type': 'Ready', 'status': 'True'}, {'type': 'x.io/mine'}],
+        'containerStatuses': [{'name': 'c', 'ready': True}],
+        'qosClass': 'Burstable',
+        **other,
+    }
 
 
 class Api:

@@ -69,9 +69,12 @@ def test_cgroup_counters_and_oom_kills_are_read(unified, tmp_path):
     entries = unified.make('u1', 'c1', HALF)
     group = tmp_path / 'k/podu1/c1'
     for name, text in {
-        'cpu.stat': 'usage_usec 7\nuser_usec 5\n', 'memory.current': '5000\n', 'pids.current': '3\n',
-        'memory.stat': 'anon 3000\ninactive_file 1000\n', 'memory.events': 'low 0\noom 1\noom_kill 0\n',
-    }.items():  # fmt: skip
+        'cpu.stat': 'usage_usec 7\nuser_usec 5\n',
+        'memory.current': '5000\n',
+        'pids.current': '3\n',
+        'memory.stat': 'anon 3000\ninactive_file 1000\n',
+        'memory.events': 'low 0\noom 1\noom_kill 0\n',
+    }.items():
         (group / name).write_text(text)
     found = unified.stats(entries)
     assert (found.cpu_ns, found.rss_bytes, found.processes) == (7000, 4000, 3)

@@ -36,9 +36,14 @@ def ask(env):
 
     def make(mode='Webhook'):
         config = NodeConfig(
-            name='n', kubeconfig=Path('k'), data_dir=Path('d'), tls_cert=Path('c'), tls_key=Path('k'),
-            client_ca=Path('a'), authorization_mode=mode,
-        )  # fmt: skip
+            name='n',
+            kubeconfig=Path('k'),
+            data_dir=Path('d'),
+            tls_cert=Path('c'),
+            tls_key=Path('k'),
+            client_ca=Path('a'),
+            authorization_mode=mode,
+        )
         return Access(config, env, api)
 
     access = {}

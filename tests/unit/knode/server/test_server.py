@@ -29,9 +29,13 @@ async def doors(env, make_pod, make_record, make_state, tmp_path):
     """The base URLs of the main, the healthz and the read-only listener."""
     health, reading = free_ports(2)
     config = NodeConfig(
-        name='n', kubeconfig='/dev/null', data_dir=tmp_path, listen='127.0.0.1:0',
-        healthz_listen=f'127.0.0.1:{health}', read_only_listen=f'127.0.0.1:{reading}',
-    )  # fmt: skip
+        name='n',
+        kubeconfig='/dev/null',
+        data_dir=tmp_path,
+        listen='127.0.0.1:0',
+        healthz_listen=f'127.0.0.1:{health}',
+        read_only_listen=f'127.0.0.1:{reading}',
+    )
     (tmp_path / 'c.log').write_text('2026-01-01T00:00:00.0Z stdout F hi\n')
     record = make_record(log=str(tmp_path / 'c.log'), ended=0)
     alive = make_record('d')
@@ -42,9 +46,12 @@ async def doors(env, make_pod, make_record, make_state, tmp_path):
     collector = Collector(config, env, workers.states)
     await collector.sample()
     stats = StatsHandlers(
-        config, env, workers, collector,
+        config,
+        env,
+        workers,
+        collector,
         SimpleNamespace(metrics=KubeletMetrics(), probe_metrics=ProbeMetrics(), gates=DEFAULT),
-    )  # fmt: skip
+    )
     server = NodeServer(config, env, workers, stats, Access(config, env, SimpleNamespace()))  # type: ignore[arg-type]
     with (tmp_path / 'stderr').open('w') as log:
         before = DESCRIPTOR.set(log.fileno())
@@ -83,9 +90,11 @@ async def test_requests_are_counted_by_their_route(doors):
             text = await answer.text()
     figures = dict(line.rsplit(' ', 1) for line in text.splitlines() if line.startswith('kubelet_http_'))
     for path, kind, number in (
-        ('containerLogs', 'readwrite', 2), ('other', 'readwrite', 1), ('metrics/cadvisor', 'readwrite', 1),
+        ('containerLogs', 'readwrite', 2),
+        ('other', 'readwrite', 1),
+        ('metrics/cadvisor', 'readwrite', 1),
         ('metrics', 'readonly', 1),
-    ):  # fmt: skip
+    ):
         labels = f'{{long_running="false",method="GET",path="{path}",server_type="{kind}"}}'
         assert float(figures[f'kubelet_http_requests_total{labels}']) == number
         assert float(figures[f'kubelet_http_inflight_requests{labels}']) == (path == 'metrics')
@@ -127,8 +136,10 @@ async def test_configz_shows_the_settings_as_a_kubelet_configuration(doors):
     assert (told['kind'], told['maxPods'], told['nodeLeaseDurationSeconds']) == ('KubeletConfiguration', 110, 40)
     assert told['evictionHard']['memory.available'] == '100Mi'
     assert (told['readOnlyPort'], told['podPidsLimit'], told['authorization']) == (
-        int(doors[2].rpartition(':')[2]), -1, {'mode': 'Certificate'},
-    )  # fmt: skip
+        int(doors[2].rpartition(':')[2]),
+        -1,
+        {'mode': 'Certificate'},
+    )
 
 
 AGENT_LOG = [f'{{"event": "e{n}", "ts": "2026-01-01T00:00:0{n}.5Z"}}\n' for n in range(3)]

@@ -103,9 +103,10 @@ async def test_damaged_json_is_refused_or_read_and_nothing_else():
     for _ in range(300):
         mistyped = re.sub(r'true|0|1|"YQ=="|"CREATE"', lambda m: rng.choice([m[0]] * 40 + values), TXN)
         for method, pieces in (
-            ('KV/Txn', damaged(TXN.encode(), rng)), ('KV/Txn', [mistyped.encode()]),
+            ('KV/Txn', damaged(TXN.encode(), rng)),
+            ('KV/Txn', [mistyped.encode()]),
             ('Watch/Watch', damaged(watch, rng)),
-        ):  # fmt: skip
+        ):
             messages, code = call_with(method, pieces)
             assert code in (None, Code.INVALID_ARGUMENT)
             for message in map(METHODS[method].request.FromString, messages):

@@ -50,8 +50,15 @@ def test_a_hole_in_the_stored_log_is_refused() -> None:
         RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, CONF), log), random.Random(1))
 
 
-@pytest.mark.parametrize(('conf', 'at_once'), [(ConfState((1,), (), (2,)), True), (ConfState((1, 2)), False),
-                                               (ConfState((1,), (1, 2)), False), (ConfState((2,)), False)])  # fmt: skip
+@pytest.mark.parametrize(
+    ('conf', 'at_once'),
+    [
+        (ConfState((1,), (), (2,)), True),
+        (ConfState((1, 2)), False),
+        (ConfState((1,), (1, 2)), False),
+        (ConfState((2,)), False),
+    ],
+)
 def test_a_sole_voter_campaigns_at_once(conf: ConfState, at_once: bool) -> None:
     c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
     c.tick()

@@ -59,19 +59,29 @@ def planned(text, **request):
 def test_the_instructions_make_the_configuration(text):
     stage = planned(text, arguments={'VERSION': '2'}, labels={'more': ''}, platform='linux/arm64/v9')[-1]
     assert stage.document == {
-        'os': 'linux', 'architecture': 'arm64', 'variant': 'v9', 'author': 'me',
+        'os': 'linux',
+        'architecture': 'arm64',
+        'variant': 'v9',
+        'author': 'me',
         'config': {
             'Env': ['PATH=/bin', 'A=x y', 'B=base', 'C=unset', 'OLD=form with  2'],
             'Labels': {'a b': '$c', 'from': 'base/arm64', 'more': ''},
             'ExposedPorts': {'80/tcp': {}, '53/udp': {}, '7000/tcp': {}, '7001/tcp': {}},
-            'Volumes': {'/data': {}, '/2': {}}, 'WorkingDir': '/w/dir', 'User': 'app:2', 'StopSignal': 'SIGQUIT',
+            'Volumes': {'/data': {}, '/2': {}},
+            'WorkingDir': '/w/dir',
+            'User': 'app:2',
+            'StopSignal': 'SIGQUIT',
             'Healthcheck': {
-                'Test': ['CMD-SHELL', 'curl $HOST'], 'Interval': 90 * 10**9, 'StartPeriod': 5 * 10**8, 'Retries': 2,
+                'Test': ['CMD-SHELL', 'curl $HOST'],
+                'Interval': 90 * 10**9,
+                'StartPeriod': 5 * 10**8,
+                'Retries': 2,
             },
-            'Shell': ['bash', '-c'], 'Entrypoint': ['bash', '-c', 'serve "$A"'],
+            'Shell': ['bash', '-c'],
+            'Entrypoint': ['bash', '-c', 'serve "$A"'],
             'OnBuild': ['RUN --mount=type=cache,target=/c <<END\nlate\nEND'],
         },
-    }  # fmt: skip
+    }
 
 
 def test_a_stage_inherits_arguments_and_runs_the_triggers_of_its_base_once():
@@ -215,10 +225,15 @@ def test_a_cache_mount_with_a_relative_target_is_the_same_in_every_working_direc
 
 def test_variables_are_replaced_as_a_shell_replaces_them():
     cases = {
-        r'$A/${A}b\$A$': 'a.b.c/a.b.cb$A$', '\'$A\'"$A\\"\\x\'"': '$Aa.b.c"\\x\'', '${E:-x}|${E-x}|${U-$A}': 'x||a.b.c',
-        '${E:+x}|${E+x}|${U+x}': '|x|', '${A#*.}|${A##*.}|${A%.*}|${A%%.*}': 'b.c|c|a.b|a', '$1a$$': 'a',
-        '${A/./-}|${A//./-}|${A/b*/}|${A//*/x}': 'a-b.c|a-b-c|a.|x', r'${A#\*}|${A#?}': 'a.b.c|.b.c',
-    }  # fmt: skip
+        r'$A/${A}b\$A$': 'a.b.c/a.b.cb$A$',
+        '\'$A\'"$A\\"\\x\'"': '$Aa.b.c"\\x\'',
+        '${E:-x}|${E-x}|${U-$A}': 'x||a.b.c',
+        '${E:+x}|${E+x}|${U+x}': '|x|',
+        '${A#*.}|${A##*.}|${A%.*}|${A%%.*}': 'b.c|c|a.b|a',
+        '$1a$$': 'a',
+        '${A/./-}|${A//./-}|${A/b*/}|${A//*/x}': 'a-b.c|a-b-c|a.|x',
+        r'${A#\*}|${A#?}': 'a.b.c|.b.c',
+    }
     assert {text: expand(text, {'A': 'a.b.c', 'E': ''}, Budget()) for text in cases} == cases
 
 

@@ -135,9 +135,11 @@ def test_a_kubeconfig_has_a_context_for_each_server_under_the_clusters_name_and_
     assert document['current-context'] == 'kubeling-shop'
     contexts = {c['name']: c['context']['cluster'] for c in document['contexts']}
     assert contexts == {
-        'kubeling-shop': 'kubeling-shop', 'kubeling-shop.2': 'kubeling-shop.2',
-        'kubeling': 'kubeling-shop', 'kubeling-2': 'kubeling-shop.2',
-    }  # fmt: skip
+        'kubeling-shop': 'kubeling-shop',
+        'kubeling-shop.2': 'kubeling-shop.2',
+        'kubeling': 'kubeling-shop',
+        'kubeling-2': 'kubeling-shop.2',
+    }
     assert [c['cluster']['server'] for c in document['clusters']] == ['https://a:1', 'https://b:2']
 
 

@@ -118,9 +118,10 @@ async def test_a_probe_tells_a_closed_port_from_a_wrong_clock(tmp_path):
 def test_the_machines_table_shows_node_pressure_and_a_wrong_clock():
     found = overview()
     found.nodes['km2'] = {
-        'metadata': {'creationTimestamp': '2020-01-01T00:00:00Z'}, 'spec': {},
+        'metadata': {'creationTimestamp': '2020-01-01T00:00:00Z'},
+        'spec': {},
         'status': {'conditions': [{'type': kind, 'status': 'True'} for kind in ('Ready', 'DiskPressure')]},
-    }  # fmt: skip
+    }
     report = Report(found, {'km3': Contact(clock_offset_s=-600)}, Env.real())
     assert 'Ready,DiskPressure' in report.table().splitlines()[2]
     assert report.warnings() == ['The clock of km3 is 10m behind that of this server.']

@@ -160,11 +160,13 @@ def test_a_leases_end_is_not_credited_with_the_effect_of_an_unanswered_write() -
     found.events[3] = ((True, K, (b'b', 2, 3, 2, 0)),)
     found.revision = 3
     found.ended[7] = Ended(revision=3, moment=6, at_s=1.0)
-    history = History(operations=[
-        Operation('c', 'put', (K, b'a', 7), 1, 2, 2),
-        Operation('c', 'put', (K, b'b', 0), 3, NEVER, None),
-        Operation('c', 'get', (K, 0), 7, 8, (3, (b'b', 2, 3, 2, 0))),
-    ])  # fmt: skip
+    history = History(
+        operations=[
+            Operation('c', 'put', (K, b'a', 7), 1, 2, 2),
+            Operation('c', 'put', (K, b'b', 0), 3, NEVER, None),
+            Operation('c', 'get', (K, 0), 7, 8, (3, (b'b', 2, 3, 2, 0))),
+        ]
+    )
     judges.events_follow(judges.linearizability(history, found), found)
     del history.operations[2]  # nobody read the key: the answers alone would allow the end to delete it
     judges.events_follow(judges.linearizability(history, found), found)

@@ -35,9 +35,11 @@ def create(api, name, sockets, *, private):
     node, network = PODS[name]
     program = Path(prober.__file__).read_text().replace("'0.0.0.0'", "'$(POD_IP)'")
     container = {
-        'name': 'c', 'image': f'host:{sys.executable}', 'args': ['-c', program, f'{sockets}/{name}'],
+        'name': 'c',
+        'image': f'host:{sys.executable}',
+        'args': ['-c', program, f'{sockets}/{name}'],
         'env': [{'name': 'POD_IP', 'valueFrom': {'fieldRef': {'fieldPath': 'status.podIP'}}}],
-    }  # fmt: skip
+    }
     meta = {'name': name, 'labels': {'name': name}, 'annotations': {} if private else {'kubeling.dev/network': network}}
     pod = {'nodeName': node, 'containers': [container], 'hostNetwork': private and network == 'host'}
     api.call('POST', f'{DEFAULT}/pods', body={'metadata': meta, 'spec': pod})

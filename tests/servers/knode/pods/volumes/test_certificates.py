@@ -71,9 +71,10 @@ async def test_a_new_agent_keeps_the_files_until_it_has_a_new_certificate(cluste
 
     client = cluster.client
     objects = SimpleNamespace(
-        create=client.create, follow=volumes.objects.follow,
+        create=client.create,
+        follow=volumes.objects.follow,
         read=lambda r, name, namespace: client.get(r, name, namespace if r.namespaced else None),
-    )  # fmt: skip
+    )
     (made,) = await cluster.apply(pod('p', pod_spec(schedulerName='none')))
     made['spec']['volumes'] = mounting(own(keyType='ED25519'))['volumes']
     old, new, file = agent(), agent(), volumes.path('tls') / 'own.pem'

@@ -124,10 +124,13 @@ class Lane:
         namespace = self._untouched.get(row.state) or self.prepare(row.state)
         context = {'name': 'test', 'context': {'cluster': 'test', 'user': 'test', 'namespace': namespace}}
         kubeconfig = {
-            'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'test', 'contexts': [context],
+            'apiVersion': 'v1',
+            'kind': 'Config',
+            'current-context': 'test',
+            'contexts': [context],
             'clusters': [{'name': 'test', 'cluster': {'server': self._relay.url}}],
             'users': [{'name': 'test', 'user': {}}],
-        }  # fmt: skip
+        }
         (self._home / 'kubeconfig').write_text(json.dumps(kubeconfig))
         env = {'HOME': str(self._home), 'KUBECONFIG': f'{self._home}/kubeconfig', 'PWD': str(self._files), 'SET': 'set'}
 

@@ -81,9 +81,16 @@ async def pod(name: str) -> AsyncIterator[Make]:
         namespace = await networks.add(uid, address)
         arguments, descriptors = networks.keeping()
         process = await asyncio.create_subprocess_exec(
-            sys.executable, '-I', '-S', str(INMATE), *arguments, f'pod={namespace}',
-            pass_fds=[*descriptors, namespace], stdin=-1, stdout=-1,
-        )  # fmt: skip
+            sys.executable,
+            '-I',
+            '-S',
+            str(INMATE),
+            *arguments,
+            f'pod={namespace}',
+            pass_fds=[*descriptors, namespace],
+            stdin=-1,
+            stdout=-1,
+        )
         os.close(namespace)
         made.append(Pod(uid, address, process))
         return made[-1]

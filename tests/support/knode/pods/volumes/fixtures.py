@@ -38,10 +38,15 @@ class Objects:
 def volumes(env, tmp_path, make_state):
     objects = Objects(one={'k': '1'}, two={'k': '1'})
     host = SimpleNamespace(
-        env=env, objects=objects, sync_frequency_s=60.0,
-        downward=lambda address: Downward(address, '127.0.0.1', 'n1'), memory=Memory(tmp_path / 'memory'),
-        cluster_dns='', name_server='', csi=None,
-    )  # fmt: skip
+        env=env,
+        objects=objects,
+        sync_frequency_s=60.0,
+        downward=lambda address: Downward(address, '127.0.0.1', 'n1'),
+        memory=Memory(tmp_path / 'memory'),
+        cluster_dns='',
+        name_server='',
+        csi=None,
+    )
     made = Volumes(host, make_state())
     made.objects = objects
     return made

@@ -34,18 +34,24 @@ class Requests:
         self._deletes = True
         """Whether a transaction may delete, or else keep a value or a lease. etcd panics if one key gets both."""
         self._makers = {
-            'KV/Range': (24, self._range), 'KV/Put': (22, self._put), 'KV/DeleteRange': (4, self._delete),
-            'KV/Txn': (32, self._outer_txn), 'KV/Compact': (0.3, self._compaction),
-            'Lease/LeaseGrant': (3, self._grant), 'Lease/LeaseRevoke': (1, self._of_lease),
-            'Lease/LeaseKeepAlive': (1, self._of_lease), 'Lease/LeaseLeases': (0.5, dict),
+            'KV/Range': (24, self._range),
+            'KV/Put': (22, self._put),
+            'KV/DeleteRange': (4, self._delete),
+            'KV/Txn': (32, self._outer_txn),
+            'KV/Compact': (0.3, self._compaction),
+            'Lease/LeaseGrant': (3, self._grant),
+            'Lease/LeaseRevoke': (1, self._of_lease),
+            'Lease/LeaseKeepAlive': (1, self._of_lease),
+            'Lease/LeaseLeases': (0.5, dict),
             'Lease/LeaseTimeToLive': (2, lambda: self._of_lease() | {'keys': self._may(0.7)}),
-            'Lock/Lock': (0.5, self._contender), 'Lock/Unlock': (0.3, self._unlock),
+            'Lock/Lock': (0.5, self._contender),
+            'Lock/Unlock': (0.3, self._unlock),
             'Election/Campaign': (0.5, lambda: self._contender() | {'value': self.rng.choice(VALUES)}),
             'Election/Proclaim': (0.5, lambda: {'leader': self._leader, 'value': self.rng.choice(VALUES)}),
             'Election/Resign': (0.2, lambda: {'leader': self._leader}),
             'Election/Leader': (0.5, lambda: {'name': self._contender()['name']}),
             'Watch/Watch': (1.5, self._watch),
-        }  # fmt: skip
+        }
         self._names, self._weights = list(self._makers), [weight for weight, _ in self._makers.values()]
 
     def next(self) -> tuple[str, Fields]:

@@ -60,9 +60,12 @@ async def test_elasticsearch_gets_each_line_once_despite_lost_answers_and_back_p
     assert sorted(document['message'] for document in index.values()) == sorted(numbers(5000))
     assert set(requests) == {('/pods/_bulk', 'application/x-ndjson', 'ApiKey a:b', '\n')}
     assert next(iter(index.values()))['kubernetes'] == {
-        'namespace': 'shop', 'pod': {'name': 'a'}, 'container': {'name': 'main'}, 'node': {'name': 'n'},
+        'namespace': 'shop',
+        'pod': {'name': 'a'},
+        'container': {'name': 'main'},
+        'node': {'name': 'n'},
         'labels': {'a_io_app': 'web'},
-    }  # fmt: skip
+    }
     assert 'status 502' in node.events['LogForwardingFailed']
     assert 'document_parsing_exception' in node.events['LogsRejected']
 

@@ -39,10 +39,11 @@ MANY = 200
 
 def piece(count: int) -> dict[str, Any]:
     return {
-        'metadata': {'name': 'x', 'namespace': 'ns', 'labels': {}}, 'addressType': 'IPv4',
+        'metadata': {'name': 'x', 'namespace': 'ns', 'labels': {}},
+        'addressType': 'IPv4',
         'ports': [{'name': 'p', 'port': 1}],
         'endpoints': [{'addresses': [f'127.64.1.{n}']} for n in range(2, count + 2)],
-    }  # fmt: skip
+    }
 
 
 def services(key: str) -> dict[str, Any] | None:
@@ -57,9 +58,12 @@ def services(key: str) -> dict[str, Any] | None:
 
 
 SOURCES = Sources(
-    service=services, service_at=lambda ip: [], slices=lambda key: [piece(MANY if key == 'ns/many' else 3)],
-    slices_at=lambda ip: [], namespace=lambda name: True,
-)  # fmt: skip
+    service=services,
+    service_at=lambda ip: [],
+    slices=lambda key: [piece(MANY if key == 'ns/many' else 3)],
+    slices_at=lambda ip: [],
+    namespace=lambda name: True,
+)
 
 
 class Outside(asyncio.DatagramProtocol):
@@ -194,8 +198,9 @@ async def test_external_names_are_forwarded_over_udp_and_tcp(world):
 async def test_an_external_cname_is_resolved_or_returned_alone_if_no_server_answers(world):
     answer = await ask('out.ns.svc.cluster.local')
     assert [s.to_text() for s in answer.answer] == [
-        'out.ns.svc.cluster.local. 5 IN CNAME example.com.', 'example.com. 5 IN A 93.184.216.34',
-    ]  # fmt: skip
+        'out.ns.svc.cluster.local. 5 IN CNAME example.com.',
+        'example.com. 5 IN A 93.184.216.34',
+    ]
     world.servers = []
     answer = await ask('out.ns.svc.cluster.local')
     assert [s.to_text() for s in answer.answer] == ['out.ns.svc.cluster.local. 5 IN CNAME example.com.']
@@ -253,9 +258,10 @@ async def test_requests_and_responses_are_counted_as_coredns_counts_them(world):
     where = {'server': 'dns://:53', 'zone': 'cluster.local.', 'view': ''}
     assert value('coredns_dns_requests_total', {**where, 'proto': 'udp', 'family': '1', 'type': 'A'}) == 2
     for code, zone, plugin in (
-        ('NOERROR', 'cluster.local.', 'kubernetes'), ('NXDOMAIN', 'cluster.local.', 'kubernetes'),
+        ('NOERROR', 'cluster.local.', 'kubernetes'),
+        ('NXDOMAIN', 'cluster.local.', 'kubernetes'),
         ('NOERROR', '.', 'forward'),
-    ):  # fmt: skip
+    ):
         assert value('coredns_dns_responses_total', {**where, 'zone': zone, 'rcode': code, 'plugin': plugin}) == 1
     assert value('coredns_dns_request_duration_seconds_count', where) == 2
 

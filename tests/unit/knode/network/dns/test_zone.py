@@ -24,12 +24,13 @@ def service(name: str, ip: str | None = None, *ports: tuple[str, int, str], **sp
 def piece(of: str, *endpoints: tuple[str, str | None, bool], ports: Any = (('web', 8080, 'TCP'),)) -> dict[str, Any]:
     return {
         'metadata': {'name': f'{of}-1', 'namespace': 'ns', 'labels': {'kubernetes.io/service-name': of}},
-        'addressType': 'IPv4', 'ports': [{'name': n, 'port': p, 'protocol': proto} for n, p, proto in ports],
+        'addressType': 'IPv4',
+        'ports': [{'name': n, 'port': p, 'protocol': proto} for n, p, proto in ports],
         'endpoints': [
             {'addresses': [ip], 'conditions': {'ready': ready}} | ({'hostname': name} if name else {})
             for ip, name, ready in endpoints
         ],
-    }  # fmt: skip
+    }
 
 
 SERVICES = [
@@ -62,8 +63,9 @@ def zone() -> Zone:
             slices_at=lambda ip: [s for s in SLICES if ip in named_addresses(s)],
             namespace=lambda name: name == 'ns',
         ),
-        D, SERVER,
-    )  # fmt: skip
+        D,
+        SERVER,
+    )
 
 
 def said(answer: Answer | None) -> list[str]:
@@ -132,8 +134,9 @@ def test_the_zone_answers_ns_and_soa_queries_for_itself(zone):
 def test_srv_targets_come_with_their_addresses(zone):
     extra = zone.answer(f'_web._tcp.db.ns.svc.{D}', 'SRV').extra
     assert [(r.name, r.data) for r in extra] == [
-        (f'db-0.db.ns.svc.{D}', '127.64.0.2'), (f'127-64-0-3.db.ns.svc.{D}', '127.64.0.3'),
-    ]  # fmt: skip
+        (f'db-0.db.ns.svc.{D}', '127.64.0.2'),
+        (f'127-64-0-3.db.ns.svc.{D}', '127.64.0.3'),
+    ]
     [only] = zone.answer(f'_http._tcp.web.ns.svc.{D}', 'SRV').extra
     assert (only.name, only.data) == (f'web.ns.svc.{D}', '127.96.0.5')
 

@@ -156,10 +156,13 @@ async def test_a_server_admits_the_tcp_ports_of_its_ingress_and_a_dead_server_is
     refused = [other, (proxy[0], PORT + 1)]
     listening, *_ = (pair.keep(socket.create_server(address)) for address in (proxy, *refused))
     assert not pair.listener.serves(Open(False, proxy, CLIENT))
-    pair.services.put({
-        'metadata': {'name': 's', 'labels': LABELS}, 'spec': {'clusterIP': proxy[0], 'ports': [{'port': PORT}]},
-        'status': {'loadBalancer': {'ingress': [{'ip': other[0]}]}},
-    })  # fmt: skip
+    pair.services.put(
+        {
+            'metadata': {'name': 's', 'labels': LABELS},
+            'spec': {'clusterIP': proxy[0], 'ports': [{'port': PORT}]},
+            'status': {'loadBalancer': {'ingress': [{'ip': other[0]}]}},
+        }
+    )
     target = Target('d/s', 'd/s', tuple(Backend(VIP, PORT, via=proxy, through=node) for node in ('dead', 'far')))
     pair.ports.set('d/s', Plan({Frontend('TCP', VIP, PORT): target}, {}))
     pair.dial()

@@ -89,9 +89,13 @@ async def exporter(tmp_path):
         made, work = Exporter(tmp_path, stack), Work(ENV.clock, lambda: 24)
         cert, key = made.pair('own', 'server', made.address[:1])
         agent = ClusterSet(
-            SimpleNamespace(name='n', tls_cert=cert, tls_key=key), SimpleNamespace(env=ENV, config=ClientConfig(())),
-            made.address, slices=made.slices, is_pod=POD.__eq__, warn=lambda *event: None,
-        )  # fmt: skip
+            SimpleNamespace(name='n', tls_cert=cert, tls_key=key),
+            SimpleNamespace(env=ENV, config=ClientConfig(())),
+            made.address,
+            slices=made.slices,
+            is_pod=POD.__eq__,
+            warn=lambda *event: None,
+        )
         task = start_detached('agent', agent.run(Ports(work, lambda *why: None), work))
         await agent.dialled.wait()
         yield made

@@ -75,9 +75,13 @@ def test_a_slice_with_a_label_that_kube_proxy_avoids_gets_no_connections(label):
 
 @pytest.mark.parametrize(
     'slices',
-    [[piece(endpoint(2), kind='IPv6')], [piece(endpoint(2), protocol='UDP')],
-     [piece(endpoint(2), port=None)], [{**piece(endpoint(2)), 'ports': [{'name': 'other', 'port': 1}]}]],
-)  # fmt: skip
+    [
+        [piece(endpoint(2), kind='IPv6')],
+        [piece(endpoint(2), protocol='UDP')],
+        [piece(endpoint(2), port=None)],
+        [{**piece(endpoint(2)), 'ports': [{'name': 'other', 'port': 1}]}],
+    ],
+)
 def test_slices_of_other_families_protocols_and_names_are_left_out(slices):
     assert not plan(service(), slices, FACTS).targets
 
@@ -106,10 +110,15 @@ def test_a_node_port_is_served_at_the_nodes_own_address_and_with_policy_local_le
 def test_external_addresses_and_those_of_load_balancers_are_served():
     ingress = [{'ip': '127.0.0.8'}, {'ip': '127.0.0.9', 'ipMode': 'Proxy'}, {'hostname': 'x'}]
     made = plan(
-        service(type='LoadBalancer', externalIPs=['127.0.0.7', '::1'], loadBalancerSourceRanges=['127.64.0.0/16'],
-                status={'loadBalancer': {'ingress': ingress}}),
-        [piece(endpoint(2))], FACTS,
-    )  # fmt: skip
+        service(
+            type='LoadBalancer',
+            externalIPs=['127.0.0.7', '::1'],
+            loadBalancerSourceRanges=['127.64.0.0/16'],
+            status={'loadBalancer': {'ingress': ingress}},
+        ),
+        [piece(endpoint(2))],
+        FACTS,
+    )
     assert {f.ip for f in made.targets} == {IP, '127.0.0.7', '127.0.0.8'}
     balanced = made.targets[Frontend('TCP', '127.0.0.8', 80)]
     assert [balanced.allows(c) for c in ('127.64.9.9', '127.0.0.1')] == [True, False]
@@ -155,10 +164,15 @@ def test_the_node_of_a_client_is_derived_from_its_address(client, nodes):
 ENDPOINTS = st.lists(
     st.builds(
         lambda n, node, ready, serving, ending: endpoint(n, node=node, ready=ready, serving=serving, ending=ending),
-        st.integers(2, 9), st.sampled_from(['n1', 'n2', 'n3']), st.booleans(), st.booleans(), st.booleans(),
+        st.integers(2, 9),
+        st.sampled_from(['n1', 'n2', 'n3']),
+        st.booleans(),
+        st.booleans(),
+        st.booleans(),
     ),
-    max_size=8, unique_by=lambda e: e['addresses'][0],
-)  # fmt: skip
+    max_size=8,
+    unique_by=lambda e: e['addresses'][0],
+)
 
 
 @given(ENDPOINTS, st.sampled_from(['Cluster', 'Local']), st.sampled_from(['Cluster', 'Local']), st.data())
@@ -242,11 +256,13 @@ AT_COMPONENT = {'ports': [{'name': 'web', 'port': 10251}]}
 
 @pytest.mark.parametrize(
     'spec',
-    [AT_COMPONENT | {'externalIPs': ['192.0.2.1']},
-     AT_COMPONENT | {'type': 'LoadBalancer', 'status': {'loadBalancer': {'ingress': [{'ip': '192.0.2.1'}]}}},
-     {'type': 'NodePort', 'ports': [{'name': 'web', 'port': 80, 'nodePort': 10251}]},
-     {'type': 'LoadBalancer', 'externalTrafficPolicy': 'Local', 'healthCheckNodePort': 10251}],
-)  # fmt: skip
+    [
+        AT_COMPONENT | {'externalIPs': ['192.0.2.1']},
+        AT_COMPONENT | {'type': 'LoadBalancer', 'status': {'loadBalancer': {'ingress': [{'ip': '192.0.2.1'}]}}},
+        {'type': 'NodePort', 'ports': [{'name': 'web', 'port': 80, 'nodePort': 10251}]},
+        {'type': 'LoadBalancer', 'externalTrafficPolicy': 'Local', 'healthCheckNodePort': 10251},
+    ],
+)
 def test_no_service_takes_the_port_of_a_component(spec):
     made = plan(service(**spec), [piece(endpoint(2))], GUARDED)
     assert ({f.ip for f in made.targets}, made.health) == ({IP}, {})

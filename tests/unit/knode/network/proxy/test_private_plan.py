@@ -14,9 +14,13 @@ from tests.support.knode.network.proxy.objects import endpoint, piece, service
 NODE = '10.244.0.1'
 PUBLISHED = tuple(map(Published.parse, ('8080:80', '8081:30080', '8082:80/udp', '6443:81')))
 FACTS = Facts(
-    'n1', '127.128.0.1', reserved=frozenset({('127.0.0.1', 6443)}), private=NODE, agent_ports=(10250,),
+    'n1',
+    '127.128.0.1',
+    reserved=frozenset({('127.0.0.1', 6443)}),
+    private=NODE,
+    agent_ports=(10250,),
     published=PUBLISHED,
-)  # fmt: skip
+)
 
 
 def places(made):

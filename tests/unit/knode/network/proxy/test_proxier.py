@@ -32,14 +32,24 @@ POD = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.103'
 async def world(env: Env) -> Any:
     client: Any = SimpleNamespace(env=env)
     made = SimpleNamespace(
-        services=Informer(client, SERVICES), pods=Informer(client, PODS), told=[], facts=Facts('n1', NODE),
-        slices=Informer(client, ENDPOINTSLICES, indexers={SERVICE_INDEX: service_of}), registry=CollectorRegistry(),
-    )  # fmt: skip
+        services=Informer(client, SERVICES),
+        pods=Informer(client, PODS),
+        told=[],
+        facts=Facts('n1', NODE),
+        slices=Informer(client, ENDPOINTSLICES, indexers={SERVICE_INDEX: service_of}),
+        registry=CollectorRegistry(),
+    )
     events: Any = SimpleNamespace(event=lambda obj, kind, reason, text: made.told.append((obj['kind'], reason, text)))
     proxier = Proxier(
-        env, lambda: made.facts, lambda: 24, services=made.services, slices=made.slices, pods=made.pods, events=events,
+        env,
+        lambda: made.facts,
+        lambda: 24,
+        services=made.services,
+        slices=made.slices,
+        pods=made.pods,
+        events=events,
         registry=made.registry,
-    )  # fmt: skip
+    )
     made.proxier, serial = proxier, iter(range(1, 1000))
 
     def put(informer: Informer, obj: dict[str, Any]) -> None:
@@ -69,17 +79,19 @@ def service(**spec: Any) -> dict[str, Any]:
 def piece(*addresses: str) -> dict[str, Any]:
     return {
         'metadata': {'name': 's-1', 'namespace': 'd', 'labels': {'kubernetes.io/service-name': 's'}},
-        'addressType': 'IPv4', 'ports': [{'name': 'web', 'port': 8080}],
+        'addressType': 'IPv4',
+        'ports': [{'name': 'web', 'port': 8080}],
         'endpoints': [{'addresses': [a], 'nodeName': 'n1'} for a in addresses],
-    }  # fmt: skip
+    }
 
 
 def pod(*, ready: bool = True, **spec: Any) -> dict[str, Any]:
     conditions = [{'type': 'Ready', 'status': str(ready)}]
     return {
-        'metadata': {'name': 'p', 'namespace': 'd'}, 'spec': spec,
+        'metadata': {'name': 'p', 'namespace': 'd'},
+        'spec': spec,
         'status': {'podIP': POD, 'phase': 'Running', 'conditions': conditions},
-    }  # fmt: skip
+    }
 
 
 def listens(ip: str, port: int) -> bool:

@@ -57,9 +57,7 @@ def test_the_node_applies_fs_group_as_the_drivers_policy_says(policy, mode, sour
     assert wish(mode, {'fsGroupPolicy': policy}, **source).gets_group(of_driver) is applied
 
 
-@pytest.mark.parametrize(
-    ('mode', 'modes'), [(None, None), (None, ['Persistent']), ('ReadWriteOnce', ['Ephemeral'])]
-)  # fmt: skip
+@pytest.mark.parametrize(('mode', 'modes'), [(None, None), (None, ['Persistent']), ('ReadWriteOnce', ['Ephemeral'])])
 def test_a_volume_needs_a_driver_that_lists_its_lifecycle_mode(mode, modes):
     with pytest.raises(VolumeError, match='not supported by driver d'):
         wish(mode, modes and {'volumeLifecycleModes': modes}).check()
